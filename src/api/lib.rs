@@ -18,7 +18,6 @@
 //! | [`verdict`] | whether the users of the tier are served |
 //! | [`process`] | reloads and upgrades |
 //! | [`command_line`] | a command as an operator types it |
-//! | [`current_names`] | today's names in released texts |
 //! | [`home_records`] | the homes that Homing has changed |
 //! | [`homes`] | suspensions, and what all proxies say about the homes of users |
 //! | [`names`] | the names of named backends and proxies |
@@ -44,7 +43,6 @@
 pub mod attacks;
 pub mod command_line;
 pub mod context;
-pub mod current_names;
 pub mod documents;
 pub mod dump;
 pub mod features;

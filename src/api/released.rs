@@ -1,10 +1,12 @@
-//! Typed requests that had an admin line of their own before `HOMING-REQUEST` existed.
+//! Typed requests that had an admin line of their own before `HOMING-REQUEST` existed, and ids in released answers.
 //!
 //! Released clients send these lines, and released daemons know no others. The log shows a request in this form too.
 //! A new request needs nothing here.
 
-use serde::Deserialize;
+use std::net::SocketAddr;
+
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 
 use crate::documents::lossy;
@@ -13,8 +15,8 @@ use crate::requests::{
 };
 use crate::response::Response;
 use homing_wire::admin::{Command, Reply};
-use homing_wire::identity::BackendId;
-use homing_wire::name_text::decode_text;
+use homing_wire::identity::{BackendId, MemberId};
+use homing_wire::name_text::{decode_text, may_have_id};
 
 impl ApiRequest {
     /// The request of a released line, or of the generic one.
@@ -112,6 +114,30 @@ pub fn result(response: Response) -> ApiResult {
         Response::Status(Reply::TryAgain) => Err(ApiError::TryAgain(text())),
         _ => Err(ApiError::Invalid(text())),
     }
+}
+
+/// Shows a proxy of the reply to `HOMING-CONFIRMED`, which has ids for names.
+pub(crate) fn shown_proxy(field: String) -> String {
+    match field.parse::<SocketAddr>() {
+        Ok(address) => MemberId::new(address.ip(), address.port()).to_string(),
+        Err(_) => field,
+    }
+}
+
+/// Reads the value of a setting, which travels with ids for names so that all releases can compare it.
+pub(crate) fn decode_value<'de, D: Deserializer<'de>>(json: D) -> Result<String, D::Error> {
+    String::deserialize(json).map(|value| decode_text(&value))
+}
+
+/// Reads the answer to a query of the ring that 1.0.0 knows too. An answer does not say which release wrote it.
+pub(crate) fn read_answer<T: DeserializeOwned>(json: &[u8]) -> serde_json::Result<T> {
+    if !may_have_id(json) {
+        return serde_json::from_slice(json);
+    }
+    let mut answer = serde_json::from_slice(json)?;
+    decode_texts(&mut answer);
+    // A typed id with a port looks like a proxy in the text of 1.0.0. Only later releases have such fields.
+    serde_json::from_value(answer).or_else(|_| serde_json::from_slice(json))
 }
 
 /// The JSON fields with the text of a user or an operator. Proxies compare it, so it must not change.

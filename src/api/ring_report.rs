@@ -13,7 +13,6 @@ use crate::released;
 use crate::verdict::{TierEvidence, UnknownProxy};
 use homing_core::{Mono, Wall};
 use homing_wire::admin::{FailureRow, MailSessionRow};
-use homing_wire::name_text::may_have_id;
 use homing_wire::ring::{AnswerPart, MemberId};
 use homing_wire::traffic::DeliveryRow;
 
@@ -169,16 +168,6 @@ impl RingReport {
     }
 }
 
-fn read_answer<T: DeserializeOwned>(json: &[u8]) -> serde_json::Result<T> {
-    if !may_have_id(json) {
-        return serde_json::from_slice(json);
-    }
-    let mut answer = serde_json::from_slice(json)?;
-    released::decode_texts(&mut answer);
-    // A typed id with a port looks like a proxy in the text of 1.0.0. Only later releases have such fields.
-    serde_json::from_value(answer).or_else(|_| serde_json::from_slice(json))
-}
-
 #[derive(Debug)]
 enum Progress {
     /// The index of the next part, and the bytes so far.
@@ -187,13 +176,13 @@ enum Progress {
 }
 
 impl Progress {
-    fn read<T: DeserializeOwned>(self) -> Result<T, NoAnswer> {
+    fn read<T>(self, parse: fn(&[u8]) -> serde_json::Result<T>) -> Result<T, NoAnswer> {
         match self {
             Progress::Reading(..) => Err(NoAnswer::Timeout),
             Progress::Over(Err(reason)) => Err(reason),
             // It reads queries, but does not know this one.
             Progress::Over(Ok(bytes)) if bytes.is_empty() => Err(NoAnswer::Unsupported),
-            Progress::Over(Ok(bytes)) => read_answer(&bytes).map_err(|_| NoAnswer::Invalid),
+            Progress::Over(Ok(bytes)) => parse(&bytes).map_err(|_| NoAnswer::Invalid),
         }
     }
 }
@@ -256,7 +245,7 @@ impl Answers {
     fn read<T: DeserializeOwned>(self) -> (Vec<(MemberId, T)>, Vec<Unanswered>) {
         let (mut answers, mut unanswered) = (Vec::new(), Vec::new());
         for (proxy, progress) in self.0 {
-            match progress.read() {
+            match progress.read(released::read_answer) {
                 Ok(answer) => answers.push((proxy, answer)),
                 Err(reason) => unanswered.push(Unanswered {
                     proxy: proxy.to_string(),
@@ -275,7 +264,7 @@ impl Answers {
         };
         for (id, progress) in self.0 {
             let proxy = proxy_name(id);
-            match progress.read() {
+            match progress.read(|json| serde_json::from_slice(json)) {
                 Ok(evidence) => tier.proxies.push((proxy, evidence)),
                 Err(reason) => {
                     let since = unreachable.get(&id).map(|since| since.0);

@@ -12,6 +12,7 @@ use homing_wire::home::HomeFault;
 use homing_wire::identity::BackendId;
 use homing_wire::metrics::{Exposition, Kind};
 
+use crate::wording::Wording;
 use crate::{DelayReason, Mono, Refusal, Via, Wall};
 
 /// Entries in each of the two lists; some hundred bytes each.
@@ -115,14 +116,22 @@ impl Reason {
             _ => true,
         }
     }
-}
 
-impl fmt::Display for Reason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Reason::TimedOut(DelayReason::NotHandshaked) => "this director was not in its ring yet",
-            Reason::TimedOut(DelayReason::NotSynced) => "the directors did not agree on backends",
-            Reason::TimedOut(DelayReason::Weak) => "the directors did not confirm the user's place",
+    /// The reason as a clause of a sentence.
+    pub fn text(self, wording: Wording) -> &'static str {
+        match self {
+            Reason::TimedOut(DelayReason::NotHandshaked) => wording.pick(
+                "this director was not in its ring yet",
+                "this proxy was not in its ring yet",
+            ),
+            Reason::TimedOut(DelayReason::NotSynced) => wording.pick(
+                "the directors did not agree on backends",
+                "the proxies did not agree on backends",
+            ),
+            Reason::TimedOut(DelayReason::Weak) => wording.pick(
+                "the directors did not confirm the user's place",
+                "the proxies did not confirm the user's place",
+            ),
             Reason::TimedOut(DelayReason::Killing) => "the user was being moved",
             Reason::TimedOut(DelayReason::NoBackend) => "no backend took the user",
             Reason::TimedOut(DelayReason::Home) => HomeFault::TimedOut.text(),
@@ -145,7 +154,13 @@ impl fmt::Display for Reason {
             Reason::Spool => "the spool could not hold the message",
             Reason::ClientLeft => "the client disconnected before the answer",
             Reason::ClientRequest => "the client's own request may be the cause",
-        })
+        }
+    }
+}
+
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.text(Wording::Released))
     }
 }
 

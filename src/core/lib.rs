@@ -44,6 +44,7 @@
 //! | [`locators`] | where backends are now |
 //! | [`log_limit`] | how many lines of one cause the log gets |
 //! | [`state`] | backends and users in bytes, for a start after a power cut |
+//! | [`wording`] | released names or today's in a sentence |
 
 #![forbid(unsafe_code)]
 
@@ -86,6 +87,7 @@ pub mod suspension;
 pub mod times;
 pub mod user_hash;
 pub mod users;
+pub mod wording;
 
 pub use homing_wire::time::{Mono, Wall};
 pub use homing_wire::{identity, ip_text, words};

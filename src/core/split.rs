@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::Mono;
 use crate::members::Rejection;
+use crate::wording::Wording;
 use homing_wire::admin::topic::{REFUSES, UNAUTHENTICATED};
 use homing_wire::ring::MemberId;
 
@@ -38,9 +39,13 @@ impl Split {
     }
 
     /// One sentence for each kind of rejection, with its remedy.
-    pub fn rejection_texts(&self) -> impl Iterator<Item = String> {
+    pub fn rejection_texts(&self, wording: Wording) -> impl Iterator<Item = String> {
+        let refuses = wording.pick(
+            REFUSES,
+            "refused this proxy: check its certificate, `homing proxy add`, and that no other process has its name",
+        );
         let kinds = [
-            (Rejection::RefusesUs, REFUSES),
+            (Rejection::RefusesUs, refuses),
             (Rejection::Unauthenticated, UNAUTHENTICATED),
         ];
         kinds.into_iter().filter_map(|(kind, words)| {
@@ -59,7 +64,7 @@ impl Split {
         if !self.unreached.is_empty() {
             line += &format!(", not {}", names(self.unreached.iter()));
         }
-        self.rejection_texts()
+        self.rejection_texts(Wording::Released)
             .fold(line, |line, text| format!("{line}; {text}"))
     }
 }

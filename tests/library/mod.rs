@@ -4,3 +4,4 @@ pub mod certificate_expiry;
 pub mod settings;
 pub mod tls_records;
 pub mod verdict;
+pub mod wording;

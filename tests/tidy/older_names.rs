@@ -24,7 +24,7 @@ const EXEMPT: [&str; 4] = [
     "src/wire/admin/",
     "src/wire/ring/",
     "src/settings/import/",
-    "src/api/current_names.rs",
+    "src/cli/operator/connection/legacy.rs",
 ];
 
 /// A file or folder, and a phrase that its messages may have.

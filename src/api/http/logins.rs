@@ -3,12 +3,12 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::current_names::in_current_names;
 use homing_core::Wall;
-use homing_core::availability::{Availability, CanLogIn, Facts, Objection};
+use homing_core::availability::{Availability, CanLogIn, Facts, Objection, judge_in};
 use homing_core::failures::{Recent, SPAN};
 use homing_core::homes::MapAgreement;
 use homing_core::ring::FencingStatus;
+use homing_core::wording::Wording;
 use homing_wire::ring::MemberId;
 
 /// Whether everybody can log in, as this proxy sees it now.
@@ -144,12 +144,14 @@ pub struct Failures {
 impl Logins {
     /// The report of what was seen at `at`.
     pub fn of(facts: &Facts, availability: &Availability, at: Wall) -> Logins {
-        let reason = |objection: &Objection| Reason {
+        let for_people = judge_in(facts, Wording::Current).objections;
+        let reasons = availability.objections.iter().zip(for_people);
+        let reason = |(objection, current): (&Objection, Objection)| Reason {
             everybody: objection.everybody.word(),
             text: objection.text.clone(),
             look: objection.look,
-            message: in_current_names(&objection.text),
-            next_command: in_current_names(objection.look),
+            message: current.text,
+            next_command: objection.next_command().to_owned(),
         };
         let tag = |it: &homing_core::availability::Tag| Tag {
             tag: it.name.clone(),
@@ -174,7 +176,7 @@ impl Logins {
             only_maintenance: availability.everybody == CanLogIn::Partly && faults == planned,
             everybody: availability.everybody.word(),
             summary: availability.to_string(),
-            reasons: availability.objections.iter().map(reason).collect(),
+            reasons: reasons.map(reason).collect(),
             at: at.0,
             tags: facts.tags.iter().map(tag).collect(),
             proxies: facts.ring.proxies,

@@ -9,9 +9,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::conversation::Conversation;
 use crate::Response;
+use crate::released;
 use homing_wire::admin::{Command, Misplaced, Reply, Whose};
 use homing_wire::identity::BackendId;
-use homing_wire::name_text::decode_text;
 
 /// Between two counts, at first; each takes Dovecot a list of all sessions, so it doubles up to the longest.
 pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(100);
@@ -136,7 +136,7 @@ pub async fn unconfirmed<C: Conversation>(proxy: &mut C) -> Result<Option<Vec<St
     }
     Ok(match proxy.ask(&Command::Confirmations).await? {
         Response::Unconfirmed(proxies) => {
-            Some(proxies.iter().map(|proxy| decode_text(proxy)).collect())
+            Some(proxies.into_iter().map(released::shown_proxy).collect())
         }
         Response::Status(Reply::Ok) => Some(Vec::new()),
         _ => None,

@@ -10,7 +10,9 @@ use crate::http::{Arguments, Document, Problem};
 use crate::plan::ListTooLarge;
 use crate::requests::{ApiError, RingWhy};
 use crate::ring_report::{RingFailure, RingReport};
+use crate::rows::failure_text;
 use homing_core::Wall;
+use homing_core::wording::Wording;
 use homing_core::words::{counted, rough_duration};
 use homing_mail::routed::RoutedProtocol;
 
@@ -79,21 +81,19 @@ pub struct UserSummary {
 impl UserSummary {
     /// `user`: the name as the operator has typed it.
     pub fn new(user: &str, places: Vec<Why>, report: RingReport, now: Wall) -> UserSummary {
-        let state = [state(user, &places, &report)];
-        let mut problems = Vec::from_iter(
-            last_failed_login(&report).map(|failure| failure_sentence(failure, now)),
-        );
-        if places
-            .iter()
-            .any(|place| place.attack.as_ref().is_some_and(|attack| attack.is_slowed))
-        {
-            problems.push("The account is under a brute force attack, so logins from new addresses are slowed.".to_owned());
-        }
-        let answer = [&state[..], &problems].concat().join(" ");
-        problems.extend(failed_delivery_sentence(&report, now));
+        let state = Some(state(user, &places, &report));
+        let failure = last_failed_login(&report);
+        let login = |wording| failure.map(|failure| failure_sentence(failure, now, wording));
+        let mut attacks = places.iter().filter_map(|place| place.attack.as_ref());
+        let attack = attacks.any(|attack| attack.is_slowed).then(|| {
+            "The account is under a brute force attack, so logins from new addresses are slowed.".to_owned()
+        });
+        let delivery = failed_delivery_sentence(&report, now);
+        let answer = [state.clone(), login(Wording::Released), attack.clone()];
+        let headline = [login(Wording::Current), attack, delivery, state];
         UserSummary {
-            answer,
-            headline: [&problems[..], &state].concat().join(" "),
+            answer: Vec::from_iter(answer.into_iter().flatten()).join(" "),
+            headline: Vec::from_iter(headline.into_iter().flatten()).join(" "),
             places,
             report,
         }
@@ -160,11 +160,12 @@ fn last_failed_login(report: &RingReport) -> Option<&RingFailure> {
         .then_some(last)
 }
 
-fn failure_sentence(failure: &RingFailure, now: Wall) -> String {
+fn failure_sentence(failure: &RingFailure, now: Wall, wording: Wording) -> String {
     let ago = rough_duration(now.0.saturating_sub(failure.row.last));
     format!(
         "A login failed {ago} ago at proxy {}: {}.",
-        failure.proxy, failure.row.text
+        failure.proxy,
+        failure_text(&failure.row, wording)
     )
 }
 

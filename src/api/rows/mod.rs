@@ -8,7 +8,7 @@ use hdrhistogram::Histogram;
 
 use super::last_command::{LastCommand, LastCommands};
 use homing_core::availability::{Availability, CanLogIn};
-use homing_core::failures::Kept;
+use homing_core::failures::{Kept, Reason};
 use homing_core::ip_text::ip_order;
 use homing_core::lookup::Socket;
 use homing_core::ring::{DrainState, Draining, Report, RingView, Whereabouts};
@@ -16,6 +16,7 @@ use homing_core::snapshot::{BackendView, Snapshot};
 use homing_core::stats::{Counted, LoginTimes};
 use homing_core::times::Took;
 use homing_core::users::Entry;
+use homing_core::wording::Wording;
 use homing_core::{BackendSlot, DelayReason, UserHash, UserKey};
 use homing_wire::admin::histograms::{Counts, HistogramRow};
 use homing_wire::admin::{
@@ -75,6 +76,15 @@ pub fn removed_hosts(
         name: name_of(id),
     };
     removed.chain(others).map(row).collect()
+}
+
+/// The reason of a failed login as a clause. Only timeouts have two wordings, so other rows keep their text.
+pub fn failure_text(row: &FailureRow, wording: Wording) -> &str {
+    let mut timeouts = DelayReason::ALL.into_iter().map(Reason::TimedOut);
+    match timeouts.find(|reason| reason.word() == row.reason) {
+        Some(reason) if wording == Wording::Current => reason.text(wording),
+        _ => &row.text,
+    }
 }
 
 /// The rows of HOMING-LOGINS.

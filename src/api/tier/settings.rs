@@ -1,10 +1,10 @@
 //! The configuration in force at all proxies, and where they differ.
 
 use schemars::JsonSchema;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
+use crate::released::decode_value;
 use crate::ring_report::Unanswered;
-use homing_wire::name_text::decode_text;
 
 /// Asks all proxies for their configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -25,10 +25,6 @@ pub struct SettingInForce {
     pub value: String,
     /// Whether that is the default.
     pub is_default: bool,
-}
-
-fn decode_value<'de, D: Deserializer<'de>>(json: D) -> Result<String, D::Error> {
-    String::deserialize(json).map(|value| decode_text(&value))
 }
 
 /// One value of a setting.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::{CanLogIn, HEALTH, Objection, RING};
 use crate::DelayReason;
 use crate::failures::{Reason, Recent, Trouble};
+use crate::wording::Wording;
 use crate::words::counted;
 
 /// A login or a move that waits longer is stalled. An ordinary move takes a second or two.
@@ -13,7 +14,7 @@ pub const LONG_WAIT: Duration = Duration::from_secs(5);
 const OVER: u64 = 60;
 
 /// The command that lists failed logins.
-const FAILURES: &str = "homing why";
+pub(super) const FAILURES: &str = "homing why";
 
 /// Logins that have waited for their user's backend to be decided for more than [`LONG_WAIT`], and still wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,11 +61,12 @@ pub(super) fn of_overdue_moves(count: usize) -> Option<Objection> {
 
 /// The objection for recent failed logins. `None`: the failures are over, or a client can cause them. Somebody always
 /// mistypes a password.
-pub(super) fn of_failures(recent: &Recent) -> Option<Objection> {
+pub(super) fn of_failures(recent: &Recent, wording: Wording) -> Option<Objection> {
     let Recent { reason, count, ago } = *recent;
     if !reason.is_ours() || ago >= OVER {
         return None;
     }
+    let reason = reason.text(wording);
     let what = match count {
         1 => "login or delivery",
         _ => "logins or deliveries",

@@ -21,7 +21,8 @@ use std::fmt;
 
 use crate::ring::{FencingStatus, VoteObstacle};
 use crate::split::Split;
-use homing_wire::admin::topic::{HEARD, MAP_REFUSED};
+use crate::wording::Wording;
+use homing_wire::admin::topic::{HEARD, MAP_REFUSED, SUSPENSIONS};
 
 use crate::Mono;
 use crate::failures::Recent;
@@ -162,7 +163,7 @@ impl Facts {
     pub fn hazards(&self) -> impl Iterator<Item = Objection> {
         let ring = &self.ring;
         let homes = self.homes.objections().into_iter();
-        split::objections(ring)
+        split::objections(ring, Wording::Released)
             .chain(self.fence_command.objections())
             .chain(ring.fencing.as_ref().and_then(unfenced::objection))
             .chain(self.locators.iter().cloned())
@@ -185,6 +186,18 @@ pub struct Objection {
     pub text: String,
     /// The command that tells more.
     pub look: &'static str,
+}
+
+impl Objection {
+    /// The command of [`Objection::look`], as the manual spells it.
+    pub fn next_command(&self) -> &'static str {
+        match self.look {
+            RING => "homing proxy list",
+            SUSPENSIONS => "homing user suspend",
+            logins::FAILURES => "homing user failures",
+            command => command,
+        }
+    }
 }
 
 /// Whether everybody can log in, and why not.
@@ -211,10 +224,16 @@ impl fmt::Display for Availability {
     }
 }
 
-/// Judges whether everybody can log in.
+/// Judges whether everybody can log in, in the words of released lines and JSON.
 pub fn judge(facts: &Facts) -> Availability {
+    judge_in(facts, Wording::Released)
+}
+
+/// As [`judge`]. The wording changes only the texts of the objections, not their number or order.
+pub fn judge_in(facts: &Facts, wording: Wording) -> Availability {
+    let of_failures = |recent| logins::of_failures(recent, wording);
     let fencing = facts.ring.fencing.as_ref().and_then(of_fencing);
-    let ring = split::objections(&facts.ring).chain(fencing);
+    let ring = split::objections(&facts.ring, wording).chain(fencing);
     let ring = ring.chain(of_ring(&facts.ring));
     let ring = tier::own_absence(facts).into_iter().chain(ring);
     let unreachable = facts.unreachable.iter();
@@ -235,13 +254,13 @@ pub fn judge(facts: &Facts) -> Availability {
         )
         .chain(tier::absence_of_others(&facts.ring.absent))
         .chain(facts.map_refusal.as_deref().map(of_map_refusal))
-        .chain(missing(&facts.ring))
+        .chain(missing(&facts.ring, wording))
         .chain(facts.no_quorum.map(NoQuorum::objection))
         .chain(facts.ring.tunnel.as_deref().map(of_tunnel))
         .chain(facts.homes.objections())
         .chain(logins::of_overdue_moves(facts.ring.overdue_moves))
         .chain(facts.waiting.iter().map(WaitingLogins::objection))
-        .chain(facts.failures.iter().filter_map(logins::of_failures))
+        .chain(facts.failures.iter().filter_map(of_failures))
         .chain(facts.state_fault.as_ref().map(StateFault::objection))
         .chain(spellings::objection(&facts.spellings))
         .collect();
@@ -329,7 +348,7 @@ fn of_tunnel(neighbour: &str) -> Objection {
     }
 }
 
-fn missing(ring: &Ring) -> Option<Objection> {
+fn missing(ring: &Ring, wording: Wording) -> Option<Objection> {
     let (all, missing) = (ring.proxies as usize, ring.missing.len());
     if missing == 0 {
         return None;
@@ -338,12 +357,13 @@ fn missing(ring: &Ring) -> Option<Objection> {
     let are = if missing == 1 { "is" } else { "are" };
     let heard = all.saturating_sub(missing);
     let alone = match heard {
-        1 => "this director is alone, ",
+        1 => wording.pick("this director is alone, ", "this proxy is alone, "),
         _ => "",
     };
+    let proxies_heard = wording.pick(HEARD, " proxies heard: ");
     Some(Objection {
         everybody: CanLogIn::Partly,
-        text: format!("{alone}{heard} of {all}{HEARD}{names} {are} silent"),
+        text: format!("{alone}{heard} of {all}{proxies_heard}{names} {are} silent"),
         look: RING,
     })
 }

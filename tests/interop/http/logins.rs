@@ -13,7 +13,6 @@ use crate::interop::http::browser::Browser;
 use crate::interop::http::live::hang;
 use crate::interop::http::page::open;
 use crate::interop::http::stage::{READ, Stage};
-use homing_api::current_names::in_current_names;
 use homing_kit::e2e::dovecot::HOMING;
 use homing_kit::e2e::{Heartbeat, PATIENCE, StubAuth, now, wait_until};
 
@@ -49,14 +48,17 @@ fn logins(stage: &Stage) -> Value {
 pub fn says(stage: &Stage, browser: &Browser, text: &str) -> Duration {
     let began = now();
     let mut said = String::new();
+    let mut reason = String::new();
     let end = now() + PATIENCE;
     while !said.contains(text) {
         assert!(now() < end, "it says {said:?}, not {text:?}");
         std::thread::sleep(Duration::from_millis(100));
-        let line = logins(stage)["summary"].clone();
+        let answer = logins(stage);
+        let line = &answer["summary"];
         line.as_str().expect("a line").clone_into(&mut said);
+        let message = answer["reasons"][0]["message"].as_str();
+        message.unwrap_or_default().clone_into(&mut reason);
     }
-    let reason = in_current_names(said.split_once(": ").unwrap_or_default().1);
     let read_page = || {
         browser.wait_text("#reasons", &reason);
         began.elapsed()

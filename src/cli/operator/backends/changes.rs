@@ -165,7 +165,10 @@ pub(crate) fn judge(backend: BackendId, answer: &Response, unknown: Code) -> Res
         Response::Status(Reply::SyncTimedOut) => (Code::Temporary, format!("{text}: {UNSYNCED}")),
         Response::Status(Reply::WeightTooHigh) => (
             Code::Temporary,
-            format!("{}: at most 1000", output::reworded(&text)),
+            format!(
+                "{}: at most 1000",
+                output::wording().pick(&text, "weight too large")
+            ),
         ),
         Response::Status(Reply::TagCannotChange) => (
             Code::Temporary,

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use crate::operator::connection::client::Client;
+use crate::operator::connection::legacy::in_current_names;
 use crate::operator::display::output;
 use crate::operator::failure::Failure;
 use crate::operator::tier::verdict::QUESTION;
-use homing_api::current_names::in_current_names;
 use homing_api::verdict::{Answer, Verdict};
 use homing_wire::admin::topic::Topic;
 use homing_wire::admin::{Command, LoginsRow};

@@ -1,10 +1,11 @@
 //! What is different at Dovecot's director, and at a Homing that announces no features (1.0.0 and before).
 //!
 //! Frozen: these daemons do not change, so a new request adds nothing here. They run no operations, and get each step
-//! from [`Client::run`].
+//! from [`Client::run`]. The older names in released lines are frozen too, and are translated here.
 
 use super::client::Client;
 use crate::operator::failure::Failure;
+use crate::print::is_for_people;
 use homing_api::features::Features;
 use homing_api::requests::{ApiError, ApiRequest};
 use homing_api::{Response, released};
@@ -86,6 +87,49 @@ pub(super) fn decode_texts(response: &mut Response) {
     }
 }
 
+/// An older phrase, and the current one.
+const RENAMED: [(&str, &str); 9] = [
+    ("vhost count", "weight"),
+    ("homing ring status", "homing proxy list"),
+    ("homing ring add", "homing proxy add"),
+    ("homing suspend", "homing user suspend"),
+    ("homing why", "homing user failures"),
+    ("this director", "this proxy"),
+    ("another director", "another proxy"),
+    ("the directors", "the proxies"),
+    ("directors heard", "proxies heard"),
+];
+
+/// A released text that comes without its values: with today's names on a terminal, and unchanged elsewhere.
+pub(crate) fn reworded(text: &str) -> String {
+    match is_for_people() {
+        true => in_current_names(text),
+        false => text.to_owned(),
+    }
+}
+
+/// Rewords a row of `HOMING-LOGINS`, a fact of `USER-LOOKUP`, a proxy's summary or a line of the log. Code that has the
+/// values makes the sentence in a [`Wording`](homing_core::wording::Wording) instead.
+pub(crate) fn in_current_names(text: &str) -> String {
+    RENAMED
+        .iter()
+        .fold(text.to_owned(), |text, (older, current)| {
+            replace_phrase(&text, older, current)
+        })
+}
+
+/// As `str::replace`, but leaves the beginning of a longer word alone.
+fn replace_phrase(text: &str, older: &str, current: &str) -> String {
+    let mut parts = text.split(older);
+    let mut replaced = parts.next().unwrap_or_default().to_owned();
+    for rest in parts {
+        let goes_on = rest.starts_with(|next: char| next.is_alphanumeric() || next == '_');
+        replaced += if goes_on { older } else { current };
+        replaced += rest;
+    }
+    replaced
+}
+
 /// Whether the daemon is older than the request. Its reply says so only in the words of its JSON parser.
 pub(crate) fn is_unknown_request(error: &ApiError) -> bool {
     matches!(error, ApiError::Invalid(text) if text.starts_with("unknown variant"))
@@ -115,4 +159,12 @@ impl Client {
             ))),
         }
     }
+}
+
+#[test]
+fn only_whole_words_are_renamed() {
+    assert_eq!(
+        in_current_names("this director cannot write this directory: homing ring status"),
+        "this proxy cannot write this directory: homing proxy list"
+    );
 }

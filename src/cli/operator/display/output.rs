@@ -11,8 +11,8 @@ use unicode_width::UnicodeWidthStr;
 pub(crate) use super::table::{Table, safe};
 use crate::operator::failure::Failure;
 use crate::print::is_for_people;
-use homing_api::current_names::in_current_names;
 pub(crate) use homing_api::documents::lossy;
+use homing_core::wording::Wording;
 use homing_wire::name_text::Named;
 
 /// Prints a table, or the same as JSON.
@@ -93,11 +93,11 @@ pub(crate) fn aligned(pairs: Vec<(&str, String)>, room: Option<usize>) -> String
     pairs.into_iter().map(line).collect()
 }
 
-/// A sentence of a daemon: with today's names on a terminal, and as it was released elsewhere.
-pub(crate) fn reworded(text: &str) -> String {
+/// Today's names on a terminal, and the released ones elsewhere.
+pub(crate) fn wording() -> Wording {
     match is_for_people() {
-        true => in_current_names(text),
-        false => text.to_owned(),
+        true => Wording::Current,
+        false => Wording::Released,
     }
 }
 

@@ -7,6 +7,7 @@ use clap::builder::ArgPredicate;
 
 use super::TierOptions;
 use crate::operator::connection::client::Client;
+use crate::operator::connection::legacy;
 use crate::operator::display::live;
 use crate::operator::display::output::{self, safe};
 use crate::operator::failure::Outcome;
@@ -127,7 +128,7 @@ fn line(event: &TierEvent, answered: usize) -> String {
     }
     text += &match event.is_command() {
         true => event.text.clone(),
-        false => output::reworded(&event.text),
+        false => legacy::reworded(&event.text),
     };
     if event.count > 1 {
         text += &format!(" ({} times)", event.count);

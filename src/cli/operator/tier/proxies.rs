@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use super::{TierOptions, figures, silence_text, verdict};
+use crate::operator::connection::legacy;
 use crate::operator::display::output::{self, Table, safe};
 use crate::operator::failure::Outcome;
 use crate::operator::{Done, connect};
@@ -63,7 +64,7 @@ fn trouble_lines(tier: &TierReport) -> impl Iterator<Item = String> {
         safe(&format!(
             "Can everybody log in at {}? {}",
             proxy.proxy,
-            output::reworded(&proxy.state.summary)
+            legacy::reworded(&proxy.state.summary)
         ))
     })
 }

@@ -38,7 +38,7 @@ fn print(summary: &UserSummary, is_wide: bool) -> Result<(), Failure> {
     let room = output::terminal();
     let report = &summary.report;
     let answer = match is_for_people() {
-        true => output::reworded(&summary.headline),
+        true => summary.headline.clone(),
         false => summary.answer.clone(),
     };
     output::print(&format!("{}\n", output::folded(&safe(&answer), 0, room)))?;

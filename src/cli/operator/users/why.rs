@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use serde::Serialize;
 
 use crate::operator::connection::client::Client;
+use crate::operator::connection::legacy;
 use crate::operator::connection::source::{AdminOptions, Source};
 use crate::operator::display::output::{self, Table, aligned};
 use crate::operator::failure::{Failure, Outcome};
@@ -19,6 +20,7 @@ use homing_api::operator::user_summary::{ShowUser, UserSummary};
 use homing_api::operator::why::{self, ExplainUser};
 use homing_api::requests::RingWhy;
 use homing_api::ring_report::RingReport;
+use homing_api::rows::failure_text;
 use homing_api::user_tag::TagSource;
 use homing_core::ip_text::ip_text;
 use homing_core::words::counted;
@@ -101,7 +103,7 @@ fn failure_table<'a>(all: impl Iterator<Item = (&'a FailureRow, &'a str)>) -> Ta
                 "" => it.proxy.map(ip_text).unwrap_or_default(),
                 proxy => proxy.to_owned(),
             },
-            output::reworded(&it.text),
+            failure_text(it, output::wording()).to_owned(),
         ]);
     }
     table
@@ -244,7 +246,7 @@ pub(super) fn line(it: &FailureRow) -> String {
         part("from", it.client),
         part("at", it.proxy),
         part("to", it.backend.map(BackendId::released_form)),
-        output::reworded(&it.text),
+        failure_text(it, output::wording()),
     );
     format!(
         "{}\n    {}\n",
@@ -336,7 +338,7 @@ fn facts(why: &Why, room: Option<usize>) -> Vec<(&str, String)> {
     let extra = why
         .extra
         .iter()
-        .map(|(name, value)| (name.as_str(), output::reworded(value)));
+        .map(|(name, value)| (name.as_str(), legacy::reworded(value)));
     pairs.extend(extra);
     pairs.push(("why", why.reason.clone()));
     pairs
