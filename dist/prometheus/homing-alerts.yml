@@ -2,17 +2,22 @@
 # homing. docs/operate/monitoring.md says how to set that up.
 #
 # Page on severity critical: an outage raises one such alert for the tier. The warnings have its details.
+# Of the first two alerts, the one that fires first lasts until the tier has been well for 5 minutes, and silences the
+# other. They read ALERTS for that, since a Prometheus before 2.42 rejects a file with keep_firing_for.
 # A tier is a job, and in Kubernetes a namespace.
 groups:
   - name: homing
     rules:
       - alert: HomingNobodyCanLogIn
-        # A proxy that is cut off knows only its own users, so all must agree. The alert lasts through a partial
-        # recovery, which would otherwise page again.
+        # A proxy that is cut off knows only its own users, so all must agree.
         expr: >-
           min by (job, namespace) (homing_everybody_can_log_in{answer="no"}) == 1
+          unless on (job, namespace) ALERTS{alertname="HomingNotEverybodyCanLogIn", alertstate="firing"}
           or max by (job, namespace) (ALERTS{alertname="HomingNobodyCanLogIn", alertstate="firing"})
-          and on (job, namespace) homing_tier_verdict{answer="partly"} == 1
+          and on (job, namespace) (
+            homing_tier_verdict{answer="partly"} == 1
+            or min by (job, namespace) (max without (answer) (max_over_time(homing_everybody_can_log_in{answer=~"partly|no"}[5m]))) == 1
+          )
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -35,6 +40,8 @@ groups:
             )
           ) == 1
           unless on (job, namespace) ALERTS{alertname="HomingNobodyCanLogIn", alertstate="firing"}
+          or max by (job, namespace) (ALERTS{alertname="HomingNotEverybodyCanLogIn", alertstate="firing"})
+          and min by (job, namespace) (max without (answer) (max_over_time(homing_everybody_can_log_in{answer=~"partly|no"}[5m]))) == 1
         for: 3m
         labels: {severity: critical}
         annotations:

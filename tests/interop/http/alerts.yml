@@ -1438,11 +1438,11 @@ tests:
       - {series: 'homing_backend_kept{job="homing",instance="d3:8080",backend="10.0.0.1",tag=""}', values: '0x5 1x14 0x20'}
     promql_expr_test:
       - expr: count by (alertname) (max_over_time(ALERTS{alertstate='firing',severity='critical'}[30m]))
-        eval_time: 30m
+        eval_time: 27m
         exp_samples:
           - {labels: '{alertname="HomingNobodyCanLogIn"}', value: 1}
       - expr: count by (alertname) (ALERTS{alertstate='firing',severity='critical'})
-        eval_time: 22m
+        eval_time: 27m
         exp_samples: []
   - name: a failing backend pages once, by name
     interval: 1m
@@ -1467,7 +1467,7 @@ tests:
       - {series: 'homing_backend_not_accepting{job="homing",instance="d3:8080",backend="10.0.0.1",tag=""}', values: '1x60'}
     promql_expr_test:
       - expr: count by (alertname) (max_over_time(ALERTS{alertstate='firing',severity='critical'}[30m]))
-        eval_time: 30m
+        eval_time: 20m
         exp_samples:
           - {labels: '{alertname="HomingNotEverybodyCanLogIn"}', value: 1}
     alert_rule_test:
@@ -1491,6 +1491,20 @@ tests:
         eval_time: 5m
         exp_samples:
           - {labels: '{alertname="HomingNotEverybodyCanLogIn"}', value: 1}
+  - name: an outage that grows, pauses and returns pages once
+    interval: 1m
+    input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x20'}
+      - {series: 'homing_everybody_can_log_in{job="homing",instance="d1:8080",answer="partly"}', values: '1x3 0x5 1 0x9'}
+      - {series: 'homing_everybody_can_log_in{job="homing",instance="d1:8080",answer="no"}', values: '0x3 1x2 0x13'}
+    promql_expr_test:
+      - expr: sum by (alertname) (count_over_time(ALERTS{alertstate='firing',severity='critical'}[20m]))
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="HomingNotEverybodyCanLogIn"}', value: 10}
+      - expr: count by (alertname) (ALERTS{severity='critical'})
+        eval_time: 16m
+        exp_samples: []
   - name: a fenced proxy does not speak for the tier
     interval: 1m
     input_series:
@@ -1666,7 +1680,7 @@ tests:
       - {series: 'homing_tier_verdict{job="homing",instance="d1:8080",answer="partly"}', values: '0x5 1x9 0x20'}
     promql_expr_test:
       - expr: count by (alertname) (max_over_time(ALERTS{alertstate='firing',severity='critical'}[30m]))
-        eval_time: 30m
+        eval_time: 21m
         exp_samples:
           - {labels: '{alertname="HomingNobodyCanLogIn"}', value: 1}
       - expr: count by (alertname) (ALERTS{alertstate='firing',severity='critical'})
@@ -1674,7 +1688,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="HomingNobodyCanLogIn"}', value: 1}
       - expr: count by (alertname) (ALERTS{alertstate='firing',severity='critical'})
-        eval_time: 17m
+        eval_time: 21m
         exp_samples: []
   - name: a proxy without a verdict does not overrule one with a verdict
     interval: 1m
