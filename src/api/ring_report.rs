@@ -259,6 +259,10 @@ impl Answers {
     /// The input of the verdict. `unreachable`: the proxies that the ring does not hear, and since when.
     pub fn into_evidence(self, unreachable: &BTreeMap<MemberId, Wall>, now: Wall) -> TierEvidence {
         let mut tier = TierEvidence {
+            has_deaf_neighbour: self
+                .0
+                .values()
+                .any(|progress| matches!(progress, Progress::Over(Err(NoAnswer::Unsupported)))),
             now: now.0,
             ..TierEvidence::default()
         };

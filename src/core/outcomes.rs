@@ -1,12 +1,12 @@
-//! The users whom this proxy has served or failed in the last minute, for the verdict of the tier.
+//! The users whom this proxy has served or failed lately, for the verdict of the tier.
 //!
 //! Memory does not depend on the number of users: each backend, protocol and outcome has a few samples of fixed size.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use homing_wire::identity::BackendId;
 use homing_wire::outcomes::{
-    Fault, HOLD, OutcomeRow, StoredOnset, UserOutcome, UserSample, WINDOW,
+    Fault, HOLD, OutcomeRow, SILENT_WINDOW, StoredOnset, UserOutcome, UserSample, WINDOW,
 };
 
 use crate::failures::{Reason, Trouble};
@@ -14,6 +14,8 @@ use crate::{DelayReason, Mono, Refusal};
 
 /// The time that one sample covers.
 const SLICE: u64 = HOLD * Mono::SECOND;
+/// Most slices of failures that a service keeps beyond [`WINDOW`]. They matter only where users are few.
+const MAX_EARLIER_SLICES: usize = 8;
 /// Most backends in a log. A passdb can name any number of them.
 const MAX_BACKENDS: usize = 1024;
 /// A backend's fault is over after this time without a failure, even if nobody was served there meanwhile.
@@ -164,10 +166,22 @@ impl ServiceLog {
         &mut self.slices[0]
     }
 
-    /// Forgets old slices, and faults that are over.
+    /// Forgets faults that are over, and old slices that [`ServiceLog::earlier_rows`] does not need.
     fn expire(&mut self, now: Mono) {
-        self.slices
-            .retain(|slice| now.since(slice.gate.until) < WINDOW * Mono::SECOND);
+        let mut has_success = false;
+        let mut earlier_failures = 0;
+        self.slices.retain(|slice| {
+            let age = now.since(slice.gate.until) / Mono::SECOND;
+            let is_needed = match slice.outcome {
+                UserOutcome::Served => !std::mem::replace(&mut has_success, true),
+                UserOutcome::Failed(_) if age >= WINDOW => {
+                    earlier_failures += 1;
+                    earlier_failures <= MAX_EARLIER_SLICES
+                }
+                _ => false,
+            };
+            age < WINDOW || is_needed && age < SILENT_WINDOW
+        });
         let mut faults = std::mem::take(&mut self.faults);
         faults.retain(|fault, streak| {
             now.since(streak.last) < BACKEND_PAUSE && !self.is_over(*fault, *streak, now)
@@ -197,25 +211,58 @@ impl ServiceLog {
                 continue;
             }
             let period = self.sample(outcome, WINDOW, now).period();
-            let mut users = self.sample(outcome, period, now);
-            users.thin(UserSample::CAPACITY);
-            let streak = outcome.fault().and_then(|fault| self.faults.get(&fault));
-            let lasted = streak.map(|streak| now.since(streak.first) / Mono::SECOND);
-            rows.push(OutcomeRow {
-                backend,
-                protocol: self.protocol.clone(),
-                outcome,
-                duration: users
-                    .ages()
-                    .map(|(_, age)| age)
-                    .chain(lasted)
-                    .max()
-                    .unwrap_or(0),
-                users,
-            });
+            rows.push(self.row(backend, outcome, period, now));
         }
         rows.retain(|row| !row.users.is_empty());
         rows
+    }
+
+    /// The last success and the failures after it, if nobody was served within [`WINDOW`].
+    fn earlier_rows(&self, backend: Option<BackendId>, now: Mono) -> Vec<OutcomeRow> {
+        let served = self.sample(UserOutcome::Served, SILENT_WINDOW, now);
+        let silence = served
+            .ages()
+            .map(|(_, age)| age)
+            .fold(SILENT_WINDOW, u64::min);
+        if silence < WINDOW {
+            return Vec::new();
+        }
+        let success = self.row(backend, UserOutcome::Served, silence + 1, now);
+        let faults =
+            BTreeSet::from_iter(self.slices.iter().filter_map(|slice| slice.outcome.fault()));
+        let failures = faults
+            .into_iter()
+            .map(|fault| self.row(backend, UserOutcome::Failed(fault), silence, now));
+        failures
+            .chain([success])
+            .filter(|row| !row.users.is_empty())
+            .collect()
+    }
+
+    /// The users who have had the `outcome` within `seconds`.
+    fn row(
+        &self,
+        backend: Option<BackendId>,
+        outcome: UserOutcome,
+        seconds: u64,
+        now: Mono,
+    ) -> OutcomeRow {
+        let mut users = self.sample(outcome, seconds, now);
+        users.thin(UserSample::CAPACITY);
+        let streak = outcome.fault().and_then(|fault| self.faults.get(&fault));
+        let lasted = streak.map(|streak| now.since(streak.first) / Mono::SECOND);
+        OutcomeRow {
+            backend,
+            protocol: self.protocol.clone(),
+            outcome,
+            duration: users
+                .ages()
+                .map(|(_, age)| age)
+                .chain(lasted)
+                .max()
+                .unwrap_or(0),
+            users,
+        }
     }
 }
 
@@ -280,6 +327,13 @@ impl OutcomeLog {
     pub fn rows(&self, now: Mono) -> Vec<OutcomeRow> {
         self.services()
             .flat_map(|(backend, service)| service.rows(backend, now))
+            .collect()
+    }
+
+    /// For each service without a recent success: its last one and the failures since, within [`SILENT_WINDOW`].
+    pub fn earlier_rows(&self, now: Mono) -> Vec<OutcomeRow> {
+        self.services()
+            .flat_map(|(backend, service)| service.earlier_rows(backend, now))
             .collect()
     }
 

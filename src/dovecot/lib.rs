@@ -142,6 +142,8 @@ struct Context {
     served_gate: SampleGate,
     /// Users whose success is recorded, each with the time until which that will do. Indexed by their hash.
     recorded: [(u32, Mono); UserSample::CAPACITY],
+    /// When each slot of `recorded` may next remember the address of its user.
+    next_client_read: [Mono; UserSample::CAPACITY],
     now: Mono,
     wall: Wall,
     random: u64,
@@ -160,6 +162,7 @@ impl Relay {
             said_waits: false,
             served_gate: SampleGate::default(),
             recorded: [(0, Mono(0)); UserSample::CAPACITY],
+            next_client_read: [Mono(0); UserSample::CAPACITY],
             waker: setup.waker,
             has_homes: false,
             cache,

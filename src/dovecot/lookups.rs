@@ -378,7 +378,7 @@ impl Context {
             _ => {
                 self.stats.answered[socket.index()] += 1;
                 if self.served_gate.admits(question.hash.0, self.now) {
-                    self.record_success(question.hash);
+                    self.record_success(question.hash, about);
                 }
             }
         }

@@ -21,6 +21,8 @@ use homing_wire::words::counted;
 
 /// The verdict counts in seconds, so a busy mailbox need not take the lock of all cores more often than this.
 const RECORD_AGAIN: u64 = Mono::SECOND / 4;
+/// Reading a client's address costs as much as the lookup, so each slot of recorded users does it only this often.
+const READ_CLIENT_AGAIN: u64 = 10 * Mono::SECOND;
 
 /// Bytes of a long name that the log has.
 const NAME_SHOWN: usize = 40;
@@ -94,8 +96,9 @@ fn lookup_of(user: UserHash) -> Attempt {
 impl Context {
     /// Adds an answered lookup to the verdict. A busy core needs this for few of its users.
     #[cold]
-    pub(super) fn record_success(&mut self, user: UserHash) {
-        let (known, until) = &mut self.recorded[user.0 as usize % UserSample::CAPACITY];
+    pub(super) fn record_success(&mut self, user: UserHash, about: impl FnOnce() -> LogAbout) {
+        let slot = user.0 as usize % UserSample::CAPACITY;
+        let (known, until) = &mut self.recorded[slot];
         if *known == user.0 && self.now < *until {
             return;
         }
@@ -103,6 +106,12 @@ impl Context {
         *until = self.now.after(RECORD_AGAIN);
         let outcomes = &self.user_table.outcomes;
         self.served_gate = outcomes.record(lookup_of(user), UserOutcome::Served, self.now);
+        if self.now >= self.next_client_read[slot] {
+            self.next_client_read[slot] = self.now.after(READ_CLIENT_AGAIN);
+            if let Some(client) = about().client.address {
+                outcomes.clients.remember(user.0, client);
+            }
+        }
     }
 
     /// Adds a failure to the list of the last ones, and to the verdict if the tier is at fault.
@@ -112,8 +121,12 @@ impl Context {
                 .snapshot
                 .username_hash
                 .hash(failure.user.as_bytes(), &mut self.names);
+            // Few clients of lookups are known. After auth has accepted a login, only a flood can make it fail.
+            let client = failure
+                .client
+                .filter(|_| failure.reason == Reason::Auth || fault == Fault::Limit);
             self.user_table
-                .record_failure(user, lookup_of(user), fault, self.now);
+                .record_failure(user, lookup_of(user), client, fault, self.now);
         }
         let mut failures = self.user_table.failures.lock();
         failures.add(failure, self.wall, self.now);

@@ -166,6 +166,17 @@ pub enum Level {
 }
 
 impl Event {
+    /// Whether a backend has refused a user with too many sessions. Dovecot 2.3 gives that the response code of a
+    /// temporary failure, so only the setting in its text tells them apart.
+    pub fn is_user_limit(&self) -> bool {
+        match self {
+            Event::Again { why, .. } | Event::Failed { why, .. } => {
+                why.contains("mail_max_userip_connections")
+            }
+            _ => false,
+        }
+    }
+
     /// The event's log level.
     pub fn level(&self) -> Level {
         match self {

@@ -4,6 +4,7 @@
 //! cores make it rare that two want the same one; none is held across a system call.
 
 pub mod backend_dns;
+pub mod clients;
 pub mod homes;
 pub mod notes;
 pub mod outcomes;
@@ -12,6 +13,7 @@ mod prefetch;
 pub mod proven;
 
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
@@ -328,13 +330,21 @@ impl UserTable {
         backend.filter(|_| known.next().is_none())
     }
 
-    /// Records that the tier has failed the user with this `hash`.
-    pub fn record_failure(&self, hash: UserHash, attempt: Attempt, fault: Fault, now: Mono) {
+    /// Records that the tier has failed the user with this `hash`. `client`: as in [`Outcomes::record_failure`].
+    pub fn record_failure(
+        &self,
+        hash: UserHash,
+        attempt: Attempt,
+        client: Option<IpAddr>,
+        fault: Fault,
+        now: Mono,
+    ) {
         let snapshot = self.snapshot.load();
         let has_entry = |key| self.peek(key, clock::wall(), &snapshot).is_some();
         let is_in_table = snapshot.keys_of(hash).any(has_entry);
         let entry = TableEntry::new(hash, &snapshot.username_hash, is_in_table);
-        self.outcomes.record_failure(attempt, fault, entry, now);
+        self.outcomes
+            .record_failure(attempt, client, fault, entry, now);
     }
 
     /// The user is known, and under no tag at this backend.

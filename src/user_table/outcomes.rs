@@ -6,10 +6,13 @@ use crossbeam::utils::CachePadded;
 use homing_core::Mono;
 use homing_core::outcomes::{Attempt, OutcomeLog, Rejections, SampleGate};
 use homing_wire::identity::BackendId;
-use homing_wire::outcomes::{Fault, OutcomeRow, StoredOnset, UserOutcome};
+use homing_wire::outcomes::{
+    Fault, OutcomeRow, StoredClients, StoredOnset, StoredProven, UserOutcome,
+};
 use homing_wire::upgrade_state::{RawSection, SectionWriter, Stage, Transfer};
 use parking_lot::Mutex;
 
+use crate::clients::KnownClients;
 use crate::proven::{Proven, TableEntry};
 
 /// Logs are divided by backend, so that their memory does not grow with the number of threads.
@@ -19,6 +22,8 @@ const SHARDS: usize = 61;
 pub struct Outcomes {
     shards: Box<[CachePadded<Mutex<OutcomeLog>>]>,
     proven: Mutex<Proven>,
+    /// The networks from which users have logged in.
+    pub clients: KnownClients,
     /// Clients that were turned away before they named a user.
     pub rejections: Mutex<Rejections>,
 }
@@ -28,6 +33,7 @@ impl Default for Outcomes {
         Outcomes {
             shards: (0..SHARDS).map(|_| CachePadded::default()).collect(),
             proven: Mutex::default(),
+            clients: KnownClients::default(),
             rejections: Mutex::default(),
         }
     }
@@ -41,11 +47,28 @@ impl Outcomes {
             .record(attempt, outcome, now)
     }
 
-    /// Records a failure as that of a real user, or of a name that anybody may have invented.
-    pub fn record_failure(&self, attempt: Attempt, fault: Fault, entry: TableEntry, now: Mono) {
-        let outcome = match self.proven.lock().confirm(attempt, fault, entry) {
-            true => UserOutcome::Failed(fault),
-            false => UserOutcome::FailedUnproven(fault),
+    /// Records a failure, with how much is known of its user.
+    ///
+    /// `client` is the address of a login. `None`: one of the site's own servers has named the user.
+    pub fn record_failure(
+        &self,
+        attempt: Attempt,
+        client: Option<IpAddr>,
+        fault: Fault,
+        entry: TableEntry,
+        now: Mono,
+    ) {
+        let exists = self.proven.lock().confirm(attempt, fault, entry);
+        let outcome = match client {
+            Some(client)
+                if !entry.hides_name(attempt)
+                    && self.clients.knows_user_at(attempt.user, client) =>
+            {
+                UserOutcome::Failed(fault)
+            }
+            _ if !exists => UserOutcome::FailedUnproven(fault),
+            Some(_) if fault.is_provokable() => UserOutcome::FailedNewClient(fault),
+            _ => UserOutcome::Failed(fault),
         };
         self.record(attempt, outcome, now);
     }
@@ -69,10 +92,20 @@ impl Outcomes {
         rows
     }
 
-    /// Goes on with the faults that the process before has seen begin.
-    pub fn resume(&self, onsets: &[StoredOnset]) {
-        for onset in onsets {
+    /// The last outcomes of services without a recent success, as in [`OutcomeLog::earlier_rows`].
+    pub fn earlier_rows(&self, now: Mono) -> Vec<OutcomeRow> {
+        let copies = self.shards.iter().map(|shard| shard.lock().clone());
+        copies.flat_map(|log| log.earlier_rows(now)).collect()
+    }
+
+    /// Goes on with what the process before has seen. Call this before the first login.
+    pub fn resume(&self, restored: RestoredOutcomes) {
+        for onset in &restored.onsets {
             self.shard(onset.backend).lock().resume(onset);
+        }
+        self.proven.lock().resume(restored.proven);
+        for shard in restored.clients {
+            self.clients.resume(shard);
         }
     }
 
@@ -86,17 +119,34 @@ impl Outcomes {
     }
 }
 
-/// Only the beginning of an outage is transferred. The new process sees the users within seconds.
+/// What an upgrade brings for [`Outcomes::resume`].
+#[derive(Default)]
+pub struct RestoredOutcomes {
+    onsets: Vec<StoredOnset>,
+    proven: StoredProven,
+    clients: Vec<StoredClients>,
+}
+
+/// Of an outage only the beginning is transferred. The new process sees the users when they try again.
 impl Transfer for Outcomes {
-    type Restored = Vec<StoredOnset>;
+    type Restored = RestoredOutcomes;
     const STAGES: &'static [Stage] = &[Stage::Serving];
 
     fn save(&self, writer: &mut SectionWriter<'_>) {
         let Outcomes {
             shards,
-            proven: _,
+            proven,
+            clients,
             rejections: _,
         } = self;
+        let proven = proven.lock().stored();
+        if proven != StoredProven::default() {
+            writer.write(&proven);
+        }
+        for shard in clients.stored() {
+            writer.write(&shard);
+            writer.end_frame();
+        }
         for shard in shards {
             let onsets = shard.lock().onsets();
             if !onsets.is_empty() {
@@ -106,7 +156,9 @@ impl Transfer for Outcomes {
         }
     }
 
-    fn restore(restored: &mut Vec<StoredOnset>, section: RawSection<'_>) -> bool {
-        section.read_with(|onsets: Vec<StoredOnset>| restored.extend(onsets))
+    fn restore(restored: &mut RestoredOutcomes, section: RawSection<'_>) -> bool {
+        section.read_with(|onsets: Vec<StoredOnset>| restored.onsets.extend(onsets))
+            || section.read_with(|proven| restored.proven = proven)
+            || section.read_with(|shard| restored.clients.push(shard))
     }
 }

@@ -6,7 +6,7 @@ use homing_core::UserHash;
 use homing_core::outcomes::Attempt;
 use homing_core::user_hash::Template;
 use homing_wire::identity::BackendId;
-use homing_wire::outcomes::{Fault, OutcomeRow, UserOutcome};
+use homing_wire::outcomes::{Fault, OutcomeRow, StoredProven, UserOutcome};
 
 /// Most remembered names. The smallest hashes stay, as in the samples of outcomes.
 const MAX_NAMES: usize = 16_384;
@@ -27,11 +27,7 @@ pub enum TableEntry {
 impl TableEntry {
     /// Judges a name by the `hash` that the `template` has made of it, and by whether that hash `is_in_table`.
     pub fn new(hash: UserHash, template: &Template, is_in_table: bool) -> TableEntry {
-        const NAME: &[u8] =
-            b"a.name.that.is.longer.than.any.usual.width@mail.department.example.org";
-        let hash_by = |template: &Template| template.hash(NAME, &mut Vec::new());
-        let whole_name = Template::parse("%u", &|_| None);
-        if !whole_name.is_ok_and(|whole| hash_by(&whole) == hash_by(template)) {
+        if !template.hashes_whole_name() {
             TableEntry::Shared(hash)
         } else if is_in_table {
             TableEntry::Own
@@ -39,9 +35,14 @@ impl TableEntry {
             TableEntry::Missing
         }
     }
+
+    /// Whether the `attempt` is sampled by a shared hash, as lookups are. An odd name then passes for a served one.
+    pub(crate) fn hides_name(self, attempt: Attempt) -> bool {
+        self == TableEntry::Shared(UserHash(attempt.user))
+    }
 }
 
-/// Whom this process has served, and where. Unlike the user table, this does not expire during an outage.
+/// Whom this proxy has served, and where. Unlike the user table, this does not expire during an outage.
 #[derive(Default)]
 pub(crate) struct Proven {
     names: BTreeSet<u32>,
@@ -70,10 +71,26 @@ impl Proven {
                 self.add_name(attempt.user);
                 true
             }
-            // Lookups are sampled by the shared hash itself, so an odd name passes for a served one.
-            TableEntry::Shared(hash) if hash.0 == attempt.user && fault != Fault::Ring => false,
+            _ if entry.hides_name(attempt) && fault != Fault::Ring => false,
             TableEntry::Shared(_) | TableEntry::Missing => self.names.contains(&attempt.user),
         }
+    }
+
+    /// A copy for the next process.
+    pub fn stored(&self) -> StoredProven {
+        StoredProven {
+            names: self.names.iter().copied().collect(),
+            services: self.services.iter().cloned().collect(),
+        }
+    }
+
+    /// Adds what the process before has known.
+    pub fn resume(&mut self, stored: StoredProven) {
+        stored
+            .names
+            .into_iter()
+            .for_each(|user| self.add_name(user));
+        self.services.extend(stored.services);
     }
 
     fn add_name(&mut self, user: u32) {

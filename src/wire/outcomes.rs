@@ -4,8 +4,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::identity::BackendId;
 
-/// An outcome counts for this many seconds at most, so that a verdict clears within a minute of a repair.
+/// Where users are served, an outcome counts for this many seconds at most. So a repair shows within a minute.
 pub const WINDOW: u64 = 50;
+/// Where nobody has been served since, a failure counts for this many seconds.
+pub const SILENT_WINDOW: u64 = 600;
 /// A failure counts for this many seconds whatever follows, so that users who retry do not make the verdict flap.
 pub const HOLD: u64 = 10;
 /// The periods in seconds that are judged in place of [`WINDOW`], each if it has this many users.
@@ -41,14 +43,31 @@ pub enum Fault {
     Spool,
 }
 
+impl Fault {
+    /// Whether a client can cause the fault in its own login, by odd input or by a flood.
+    pub fn is_provokable(self) -> bool {
+        matches!(
+            self,
+            Fault::BackendUnreachable
+                | Fault::BackendError
+                | Fault::Slow
+                | Fault::Auth
+                | Fault::UserMap
+                | Fault::Limit
+        )
+    }
+}
+
 /// What has become of a login, a delivery or a lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum UserOutcome {
     /// The user has got what it asked for.
     Served,
-    /// The tier has failed a user who is known to exist.
+    /// The tier has failed a user who is known to exist, and no stranger has caused that.
     Failed(Fault),
+    /// A real name has failed from a network that is new for its user, so a stranger may have caused the fault.
+    FailedNewClient(Fault),
     /// The tier has failed a name that anybody may have invented.
     FailedUnproven(Fault),
 }
@@ -58,7 +77,9 @@ impl UserOutcome {
     pub fn fault(self) -> Option<Fault> {
         match self {
             UserOutcome::Served => None,
-            UserOutcome::Failed(fault) | UserOutcome::FailedUnproven(fault) => Some(fault),
+            UserOutcome::Failed(fault)
+            | UserOutcome::FailedNewClient(fault)
+            | UserOutcome::FailedUnproven(fault) => Some(fault),
         }
     }
 }
@@ -91,6 +112,28 @@ pub struct StoredOnset {
     pub first: u64,
     /// The latest failure, by the same clock.
     pub last: u64,
+}
+
+/// The names and services that are known to exist. An upgrade transfers them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredProven {
+    /// The hashes by which the users are sampled.
+    pub names: Vec<u32>,
+    /// The backends and protocols that have served somebody.
+    pub services: Vec<(BackendId, String)>,
+}
+
+/// One shard of the fingerprints of users and their networks. An upgrade transfers it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredClients {
+    /// The key of the hash, which all shards share.
+    pub key: u64,
+    /// The top byte of the hashes in this shard.
+    pub shard: u8,
+    /// The sorted fingerprints of the latest logins.
+    pub current: Vec<u32>,
+    /// The sorted fingerprints of the generation before.
+    pub previous: Vec<u32>,
 }
 
 /// A set of distinct users in bounded space: those with the smallest hashes, as in a k-minimum-values sketch.

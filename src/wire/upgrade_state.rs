@@ -177,6 +177,8 @@ names! {
     Capabilities: "capabilities",
     NamedMembers<'_>: "named members",
     Vec<crate::outcomes::StoredOnset>: "fault onsets",
+    crate::outcomes::StoredProven: "proven names",
+    crate::outcomes::StoredClients: "known clients",
 }
 
 /// An entry of `homing events`.

@@ -6,7 +6,7 @@ use homing_api::verdict::{
 };
 use homing_core::Mono;
 use homing_core::outcomes::{Attempt, OutcomeLog, Rejections};
-use homing_kit::situations::model::{Model, ONSET, Stage, backend, proxy};
+use homing_kit::situations::model::{ELSEWHERE, HOME, Model, ONSET, Stage, backend, proxy};
 use homing_kit::situations::{Blamed, SITUATIONS, Situation, fails_if, situation};
 use homing_user_table::outcomes::Outcomes;
 use homing_wire::identity::BackendId;
@@ -88,7 +88,7 @@ fn the_line_has_culprit_cause_users_duration_command_and_unknown_proxies() {
          Next: homing backend show 192.0.2.2"
     );
     assert_eq!(
-        verdict_after("rolling upgrade", 1).summary,
+        verdict_after("proxy answers no queries beside an older one", 1).summary,
         "Yes (unknown: proxy 198.51.100.2:9090 is silent, 198.51.100.3:9090 is older)"
     );
 }
@@ -146,7 +146,36 @@ fn rare_deliveries_that_all_fail_do_not_flap() {
     for _ in 0..36 {
         assert_eq!(model.run(&broken, 5).answer, Answer::Partly);
     }
-    assert_eq!(model.run(&broken.repaired(), 50).answer, Answer::Yes);
+    // By then each backend has saved a message.
+    assert_eq!(model.run(&broken.repaired(), 150).answer, Answer::Yes);
+}
+
+#[test]
+fn minutes_between_failures_do_not_flap_and_a_success_at_any_proxy_clears_them() {
+    for name in ["full disk", "backend fails logins"] {
+        let mut broken = situation(name).stage();
+        let mut model = Model::before(&broken);
+        broken.users.per_minute = 1;
+        assert_eq!(model.run(&broken, 360).answer, Answer::Partly, "{name}");
+        for _ in 0..90 {
+            assert_eq!(model.run(&broken, 10).answer, Answer::Partly, "{name}");
+        }
+        // Each backend has one visit in this time.
+        assert_eq!(model.run(&broken.repaired(), 180).summary, "Yes");
+        assert_eq!(model.run(&situation("idle").stage(), 120).summary, "Yes");
+    }
+}
+
+#[test]
+fn a_passing_check_clears_only_the_port_that_it_sees() {
+    for (protocols, answer) in [(&["imap"], Answer::Yes), (&["lmtp"], Answer::Partly)] {
+        let mut broken = Stage::healthy();
+        broken.users.protocols = protocols;
+        broken.users.fate = |visit| fails_if(visit.backend == 1, Fault::BackendUnreachable);
+        let mut model = Model::before(&broken);
+        assert_eq!(model.run(&broken, 60).answer, Answer::Partly);
+        assert_eq!(model.run(&situation("idle").stage(), 50).answer, answer);
+    }
 }
 
 #[test]
@@ -160,14 +189,13 @@ fn the_line_counts_further_faults_and_ends_with_the_command() {
 }
 
 #[test]
-fn a_fault_clears_within_a_minute_though_no_user_returns() {
+fn a_fault_clears_after_ten_minutes_though_no_user_returns() {
     let broken = situation("two of six users fail").stage();
     let mut model = Model::before(&broken);
     assert_eq!(model.run(&broken, 60).answer, Answer::Partly);
-    assert_eq!(
-        model.run(&situation("idle").stage(), 50).answer,
-        Answer::Yes
-    );
+    let idle = situation("idle").stage();
+    assert_eq!(model.run(&idle, 550).answer, Answer::Partly);
+    assert_eq!(model.run(&idle, 50).answer, Answer::Yes);
 }
 
 #[test]
@@ -269,10 +297,25 @@ fn an_upgrade_keeps_the_beginning_of_an_outage() {
     write(&old.onsets(), &mut payload);
     assert_eq!(&payload[..], SECTION);
 
-    let mut restored = Vec::new();
+    let mut restored = Default::default();
     assert!(sections(SECTION).all(|section| Outcomes::restore(&mut restored, section)));
     let new = Outcomes::default();
-    new.resume(&restored);
+    new.resume(restored);
     new.record(login(3, backend(0)), failure, at(405));
     assert_eq!(new.rows(at(410))[0].duration, 310);
+}
+
+#[test]
+fn an_upgrade_keeps_the_known_clients_and_services() {
+    const SECTIONS: &[u8] = include_bytes!("../golden/takeover/known-clients.section");
+    let mut restored = Default::default();
+    assert!(sections(SECTIONS).all(|section| Outcomes::restore(&mut restored, section)));
+    let new = Outcomes::default();
+    new.resume(restored);
+    assert!(new.clients.knows_user_at(7, HOME));
+    assert!(!new.clients.knows_user_at(8, HOME));
+    assert!(!new.clients.knows_user_at(7, ELSEWHERE));
+    assert!(new.clients.knows_network(HOME));
+    assert!(!new.clients.knows_network(ELSEWHERE));
+    assert_eq!(new.proven_services(), [(backend(0), "imap".to_owned())]);
 }

@@ -40,6 +40,13 @@ pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
         is_witness: !serves_mail(&config) && !serves_dovecot,
         has_fencing: facts.ring.fencing.is_some(),
         outcomes: outcomes.rows(clock::mono()),
+        earlier_outcomes: outcomes.earlier_rows(clock::mono()),
+        knows_clients: !outcomes.clients.is_empty(),
+        checked_protocols: config
+            .health_checks
+            .iter()
+            .map(|check| check.protocol.name().to_owned())
+            .collect(),
         proven_services: outcomes.proven_services(),
         rejections,
         backends: backends(daemon, &config),

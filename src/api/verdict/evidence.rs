@@ -107,7 +107,13 @@ pub struct ProxyEvidence {
     pub has_fencing: bool,
     /// The recent logins, deliveries and lookups.
     pub outcomes: Vec<OutcomeRow>,
-    /// The backends and protocols in which this process has ever served somebody.
+    /// For each service without a recent success: its last one, and the failures since.
+    pub earlier_outcomes: Vec<OutcomeRow>,
+    /// Somebody has logged in since the last start, so the proxy can tell known clients from new ones.
+    pub knows_clients: bool,
+    /// The protocols of the health checks.
+    pub checked_protocols: BTreeSet<String>,
+    /// The backends and protocols in which this proxy has ever served somebody.
     pub proven_services: Vec<(BackendId, String)>,
     /// Faults that keep clients from being served before they are counted, each with its duration in seconds.
     pub rejections: Vec<(Fault, u64)>,
@@ -154,6 +160,9 @@ impl ProxyEvidence {
         self.proven_services
             .sort_by_key(|(backend, _)| !troubled.contains(&Some(*backend)));
         keep_within(&mut self.proven_services, MAX_ROW_BYTES / 16, &mut room);
+        // A cut must not leave a failure without the success that has ended it.
+        self.earlier_outcomes.sort_by_key(|row| row.outcome.fault());
+        keep_within(&mut self.earlier_outcomes, MAX_ROW_BYTES / 16, &mut room);
         self.thin_outcomes(&troubled);
         keep_within(&mut self.outcomes, room, &mut room);
         self
@@ -195,6 +204,8 @@ pub struct TierEvidence {
     pub proxies: Vec<(String, ProxyEvidence)>,
     /// The other proxies. With a time: the ring has not heard the proxy since then.
     pub unknown: Vec<(UnknownProxy, Option<u64>)>,
+    /// A neighbour in the ring reads no queries, as with Dovecot's director.
+    pub has_deaf_neighbour: bool,
     /// Seconds since 1970.
     pub now: u64,
 }

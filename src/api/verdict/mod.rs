@@ -6,7 +6,7 @@
 //! | module | what it is about |
 //! |---|---|
 //! | `evidence`, `watched` | what each proxy reports |
-//! | `outcomes`, `unproven` | the rules for real logins and deliveries |
+//! | `outcomes`, `unproven`, `silence` | the rules for real logins and deliveries |
 //! | `backends`, `tls_checks`, `proxies`, `certificates` | the rules that need no clients |
 //! | `symptom` | what a rule finds at one backend or proxy |
 //! | `judge` | joins the symptoms |
@@ -19,6 +19,7 @@ mod evidence;
 mod judge;
 mod outcomes;
 mod proxies;
+mod silence;
 mod symptom;
 mod text;
 mod tls_checks;

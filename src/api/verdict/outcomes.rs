@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::document::{Answer, Verdict};
 use super::evidence::TierEvidence;
+use super::silence::{Silences, awaits_success};
 use super::symptom::{Place, Symptom};
 use super::unproven::{SignsOfLife, is_independent_of_name};
 use homing_mail::routed::RoutedProtocol;
@@ -22,6 +23,19 @@ pub(super) const FAILING_PER_SERVED: u64 = 10;
 const UNUSED_PORT: &str = "this service has not served anybody yet";
 /// Why failures of names that may be invented are only a risk.
 const UNKNOWN_NAMES: &str = "the names are not known to exist";
+/// Why failures of real names are only a risk if anybody may have sent them.
+const NEW_CLIENTS: &str = "the users have not logged in from these addresses before";
+
+/// What must be known of a failing user for it to count. A stricter proof is greater.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Proof {
+    /// Any name counts.
+    Nothing,
+    /// The user exists.
+    Name,
+    /// The user exists, and no stranger has caused the failure.
+    Client,
+}
 
 /// An outcome row, and the proxy that has reported it.
 type Reported<'a> = (&'a str, &'a OutcomeRow);
@@ -31,6 +45,8 @@ struct Scope<'a> {
     place: Place<'a>,
     protocol: &'a str,
     rows: Vec<Reported<'a>>,
+    /// Failures count for this many seconds, since nobody was served meanwhile. Zero where users are served.
+    silence: u64,
 }
 
 /// The seconds since each sampled user was served, anywhere in the tier. The key is the protocol and the user.
@@ -47,6 +63,11 @@ struct Tally<'a> {
 pub(super) fn symptoms<'a>(tier: &'a TierEvidence, previous: Option<&Verdict>) -> Vec<Symptom<'a>> {
     let last_served = last_served(tier);
     let signs = SignsOfLife::of(tier);
+    // An outage that began before all proxies did leaves them no chance to learn of any client.
+    let strictest = match tier.proxies.iter().any(|(_, proxy)| proxy.knows_clients) {
+        true => Proof::Client,
+        false => Proof::Name,
+    };
     let mut found = Vec::new();
     let mut risks = Vec::new();
     let mut lone_users = BTreeMap::<Fault, Vec<Symptom<'a>>>::new();
@@ -54,18 +75,32 @@ pub(super) fn symptoms<'a>(tier: &'a TierEvidence, previous: Option<&Verdict>) -
         for fault in scope.faults() {
             let paths = scope.broken_paths(fault);
             for scope in paths.iter().chain(paths.is_empty().then_some(&scope)) {
-                let tally = |with_unknown| scope.tally(fault, with_unknown, &last_served, tier.now);
+                let tally = |proof| scope.tally(fault, proof, &last_served, tier.now);
                 let with_unknown =
                     signs.counts_unknown_names(scope.place, fault, scope.duration(fault));
-                let all = tally(with_unknown);
-                let proven = tally(with_unknown && is_independent_of_name(fault));
+                let loosest = if with_unknown {
+                    Proof::Nothing
+                } else {
+                    Proof::Name
+                };
+                let all = tally(loosest);
+                let proven = tally(if is_independent_of_name(fault) {
+                    loosest
+                } else {
+                    strictest
+                });
                 if signs.is_unused_port(scope.place, scope.protocol, fault) {
                     risks.extend(all.into_risk(UNUSED_PORT, previous));
                 } else if proven.is_fault(previous) {
                     found.push(all.symptom);
                 } else {
                     if all.symptom.failing != proven.symptom.failing {
-                        risks.extend(all.into_risk(UNKNOWN_NAMES, previous));
+                        let reason =
+                            match tally(Proof::Name).symptom.failing == proven.symptom.failing {
+                                true => UNKNOWN_NAMES,
+                                false => NEW_CLIENTS,
+                            };
+                        risks.extend(all.into_risk(reason, previous));
                     }
                     if proven.active == 1 && !proven.symptom.failing.is_empty() {
                         lone_users.entry(fault).or_default().push(proven.symptom);
@@ -146,10 +181,9 @@ fn blamed_backend(row: &OutcomeRow) -> Option<BackendId> {
 
 fn last_served(tier: &TierEvidence) -> LastServed<'_> {
     let mut ages = LastServed::new();
-    for (_, row) in tier
-        .outcomes()
-        .filter(|(_, row)| row.outcome == UserOutcome::Served)
-    {
+    let proxies = tier.proxies.iter();
+    let rows = proxies.flat_map(|(_, proxy)| proxy.outcomes.iter().chain(&proxy.earlier_outcomes));
+    for row in rows.filter(|row| row.outcome == UserOutcome::Served) {
         for (user, age) in row.users.ages() {
             let lowest = ages.entry((row.protocol.as_str(), user)).or_insert(age);
             *lowest = age.min(*lowest);
@@ -178,11 +212,25 @@ fn scopes(tier: &TierEvidence) -> impl Iterator<Item = Scope<'_>> {
             add(Place::Backend(backend));
         }
     }
-    scopes.into_iter().map(|((place, protocol), rows)| Scope {
-        place,
-        protocol,
-        rows,
-    })
+    let silences = Silences::of(tier);
+    for (proxy, evidence) in &tier.proxies {
+        for row in &evidence.earlier_outcomes {
+            let place = blamed_backend(row).map_or(Place::Proxy(proxy), Place::Backend);
+            let silence = silences.at(place, &row.protocol);
+            if awaits_success(row, evidence) && !row.users.within(silence).is_empty() {
+                let rows = scopes.entry((place, row.protocol.as_str())).or_default();
+                rows.push((proxy.as_str(), row));
+            }
+        }
+    }
+    scopes
+        .into_iter()
+        .map(move |((place, protocol), rows)| Scope {
+            place,
+            protocol,
+            rows,
+            silence: silences.at(place, protocol),
+        })
 }
 
 impl<'a> Scope<'a> {
@@ -226,6 +274,7 @@ impl<'a> Scope<'a> {
         let of_proxy = |proxy: &'a str| Scope {
             place: Place::Proxy(proxy),
             protocol: self.protocol,
+            silence: self.silence,
             rows: self
                 .rows
                 .iter()
@@ -239,7 +288,7 @@ impl<'a> Scope<'a> {
     fn tally(
         &self,
         fault: Fault,
-        with_unknown_names: bool,
+        proof: Proof,
         last_served: &LastServed<'a>,
         now: u64,
     ) -> Tally<'a> {
@@ -247,7 +296,10 @@ impl<'a> Scope<'a> {
         let served = users(UserOutcome::Served);
         let mut failed = users(UserOutcome::Failed(fault));
         let duration = self.duration(fault);
-        if with_unknown_names {
+        if proof <= Proof::Name {
+            failed = UserSample::union([&failed, &users(UserOutcome::FailedNewClient(fault))]);
+        }
+        if proof == Proof::Nothing {
             failed = UserSample::union([&failed, &users(UserOutcome::FailedUnproven(fault))]);
         }
         let period = UserSample::union([&failed, &served]).period();
@@ -256,8 +308,9 @@ impl<'a> Scope<'a> {
                 .get(&(self.protocol, user))
                 .is_some_and(|served| *served < age)
         };
-        let failing =
-            failed.filter(|user, age| age < HOLD || age < period && !has_recovered(user, age));
+        let failing = failed.filter(|user, age| {
+            age < HOLD || age < period.max(self.silence) && !has_recovered(user, age)
+        });
         let served = served.within(period);
         let stops_logins = !is_delivery(self.protocol)
             && fault != Fault::Slow

@@ -6,6 +6,9 @@ use super::symptom::{PROXIES, Place, Symptom};
 use crate::ring_report::NoAnswer;
 use homing_wire::outcomes::Fault;
 
+/// The largest ring in which each proxy is a neighbour of all others.
+const ALL_NEIGHBOURS: usize = 3;
+
 /// The faults of proxies that show without any client.
 pub(super) fn symptoms(tier: &TierEvidence) -> Vec<Symptom<'_>> {
     let mut found = Vec::from_iter(redundancy(tier));
@@ -28,23 +31,21 @@ pub(super) fn symptoms(tier: &TierEvidence) -> Vec<Symptom<'_>> {
 
 /// The proxies that the ring hears, and that have left two queries in a row without an answer.
 ///
-/// A query does not cross Dovecot's director, so beside an older proxy a missing answer says nothing.
+/// A query does not cross Dovecot's director, and only its neighbours recognize it. Beside one, a missing answer says
+/// nothing unless the ring is so small that all proxies are neighbours.
 pub(super) fn unresponsive<'a>(
     tier: &'a TierEvidence,
     previous: &[UnknownProxy],
 ) -> Vec<Symptom<'a>> {
-    if tier
-        .unknown
-        .iter()
-        .any(|(unknown, _)| unknown.reason == NoAnswer::Unsupported)
-    {
+    if tier.has_deaf_neighbour && tier.proxies.len() + tier.unknown.len() > ALL_NEIGHBOURS {
         return Vec::new();
     }
     let template = "queries get no answer from {}";
-    let stuck = tier
-        .unknown
-        .iter()
-        .filter(|(unknown, unheard_since)| unheard_since.is_none() && previous.contains(unknown));
+    let stuck = tier.unknown.iter().filter(|(unknown, unheard_since)| {
+        unknown.reason != NoAnswer::Unsupported
+            && unheard_since.is_none()
+            && previous.contains(unknown)
+    });
     stuck
         .map(|(unknown, _)| {
             Symptom::new(

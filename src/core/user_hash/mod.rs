@@ -107,6 +107,20 @@ impl Template {
         hash_of(scratch)
     }
 
+    /// Whether each mailbox has a hash of its own, unlike with `%d` or `%n`.
+    pub fn hashes_whole_name(&self) -> bool {
+        const NAME: &[u8] =
+            b"a.name.that.is.longer.than.any.usual.width@mail.department.example.org";
+        match &self.0 {
+            Form::Simple { part, .. } => part.of(NAME).len() == NAME.len(),
+            Form::General(_) => {
+                let mut expanded = Vec::new();
+                self.expand(NAME, &mut expanded);
+                expanded.eq_ignore_ascii_case(NAME)
+            }
+        }
+    }
+
     /// Appends what is hashed of a user name.
     fn expand(&self, user: &[u8], out: &mut Vec<u8>) {
         match &self.0 {

@@ -579,7 +579,7 @@ impl Shared {
             self.own.presence.stay_out(leave);
         }
         let outcomes = &self.lookups.user_table().outcomes;
-        outcomes.resume(&before.restored.fault_onsets);
+        outcomes.resume(std::mem::take(&mut before.restored.outcomes));
         let keeper = before.listeners.keeper.take();
         *self.keeper.borrow_mut() = keeper.map(Keeper::transferred);
         let relays = std::mem::take(&mut before.relays);

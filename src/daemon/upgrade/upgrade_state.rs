@@ -10,8 +10,7 @@ use homing_os::clock;
 use homing_os::process_channel::Frame;
 use homing_proxy::{MailThreads, RestoredProxy};
 use homing_user_table::UserTable;
-use homing_user_table::outcomes::Outcomes;
-use homing_wire::outcomes::StoredOnset;
+use homing_user_table::outcomes::{Outcomes, RestoredOutcomes};
 use homing_wire::upgrade_state::{
     RawSection, SectionWriter, Stage, Transfer, WaitingCommand, sections,
 };
@@ -30,7 +29,7 @@ pub(crate) struct Parts<'a> {
 pub(crate) struct RestoredParts {
     pub commands: Vec<WaitingCommand>,
     pub mail: RestoredProxy,
-    pub fault_onsets: Vec<StoredOnset>,
+    pub outcomes: RestoredOutcomes,
     pub member_names: Option<String>,
     pub ring: RestoredRing,
     pub records: RestoredRecords,
@@ -59,7 +58,7 @@ impl Transfer for Parts<'_> {
     fn restore(restored: &mut RestoredParts, section: RawSection<'_>) -> bool {
         CommandsToTransfer::restore(&mut restored.commands, section)
             || MailThreads::restore(&mut restored.mail, section)
-            || Outcomes::restore(&mut restored.fault_onsets, section)
+            || Outcomes::restore(&mut restored.outcomes, section)
             || MemberNames::restore(&mut restored.member_names, section)
             || RingThread::restore(&mut restored.ring, section)
             || RecordsToTransfer::restore(&mut restored.records, section)

@@ -40,6 +40,7 @@ impl Failure {
         match self {
             Failure::NoUtf8 | Failure::ClientLost => Some(FailureSource::Request),
             Failure::Spool(_) => Some(FailureSource::Spool),
+            Failure::NoTls => Some(FailureSource::Tls),
             _ => None,
         }
     }

@@ -246,6 +246,8 @@ pub enum FailureSource {
     Mailbox,
     /// The backend has deferred the message for a fault of its own, such as a full disk.
     Backend,
+    /// The backend offers no TLS where it must, or the handshake has failed.
+    Tls,
 }
 
 /// What the shell is to do. An action for a peer that is closed does nothing.

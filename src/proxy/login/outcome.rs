@@ -13,8 +13,6 @@ use crate::thread::context::SessionContext;
 
 /// A server that owes its response to a password for this long hangs. Dovecot delays a wrong one by up to 17 s.
 const HUNG: Duration = Duration::from_secs(20);
-/// Dovecot 2.3 refuses a user with too many sessions by a temporary failure, whose text names this setting.
-const USER_LIMIT: &str = "mail_max_userip_connections";
 
 impl Login {
     /// Records a login that the backend has accepted, `took` after the password.
@@ -22,6 +20,7 @@ impl Login {
         let outcomes = &context.placement.user_table().outcomes;
         let attempt = self.attempt();
         outcomes.record(attempt, UserOutcome::Served, context.now);
+        outcomes.clients.remember(attempt.user, self.client_ip());
         if took > LONG_WAIT && !self.session.is_delay_provokable() {
             outcomes.record(attempt, UserOutcome::Failed(Fault::Slow), context.now);
         }
@@ -31,12 +30,10 @@ impl Login {
     pub(super) fn record_retry(
         &mut self,
         kind: BackendFailureKind,
-        why: &str,
         context: &mut SessionContext<'_>,
     ) {
-        self.has_backend_error = matches!(kind, BackendFailureKind::Other)
-            && self.session.backend().is_some()
-            && !why.contains(USER_LIMIT);
+        self.has_backend_error =
+            matches!(kind, BackendFailureKind::Other) && self.session.backend().is_some();
         if self.has_backend_error {
             self.record_wait(context);
         }
@@ -51,9 +48,7 @@ impl Login {
 
     /// Records a failed login, if the tier is at fault.
     pub(super) fn record_failure(&self, failure: &Failure, context: &mut SessionContext<'_>) {
-        if let Some(fault) = failure.reason.fault()
-            && !failure.why.contains(USER_LIMIT)
-        {
+        if let Some(fault) = failure.reason.fault() {
             self.record_fault(fault, context);
         }
     }
@@ -65,10 +60,13 @@ impl Login {
             other => other,
         };
         let user = self.user_hash(context.placement);
-        context
-            .placement
-            .user_table()
-            .record_failure(user, self.attempt(), fault, context.now);
+        context.placement.user_table().record_failure(
+            user,
+            self.attempt(),
+            Some(self.client_ip()),
+            fault,
+            context.now,
+        );
     }
 
     /// Records a login that has waited for long as failed. Its timeout comes too late, or after the client has left.

@@ -27,7 +27,8 @@ impl Login {
             link.counts().login(link.thread, protocol, &event);
             match &event {
                 Event::Started { after, .. } => self.record_success(*after, context),
-                Event::Again { trouble, why, .. } => self.record_retry(*trouble, why, context),
+                Event::Again { .. } if event.is_user_limit() => self.has_backend_error = false,
+                Event::Again { trouble, .. } => self.record_retry(*trouble, context),
                 _ => {}
             }
             let service = &self.client.service;
@@ -58,7 +59,9 @@ impl Login {
             }
             if let Some(failure) = failure {
                 self.count_failure(&failure, context);
-                self.record_failure(&failure, context);
+                if !event.is_user_limit() {
+                    self.record_failure(&failure, context);
+                }
                 self.has_backend_error = false;
                 context.placement.failed(failure, context.now);
             }

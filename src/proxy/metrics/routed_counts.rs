@@ -46,7 +46,9 @@ impl RoutedCounts {
         let counter = match source {
             Some(FailureSource::Backend) => &self.deferred_by_backend,
             Some(FailureSource::Mailbox) => &self.deferred_for_quota,
-            Some(FailureSource::Request | FailureSource::Spool) | None => return,
+            Some(FailureSource::Request | FailureSource::Spool | FailureSource::Tls) | None => {
+                return;
+            }
         };
         counter.fetch_add(1, Relaxed);
     }

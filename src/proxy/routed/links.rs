@@ -6,11 +6,11 @@ use std::os::fd::BorrowedFd;
 use homing_dial::backend::{CONNECT_TIMEOUT, DialError, DialOptions, FENCED, Opening, TlsPlan};
 use homing_mail::check::Route;
 use homing_mail::routed::{
-    Event, HoldId, Peer, RoutedProtocol, Target, UpstreamFailure, UpstreamId,
+    Event, FailureSource, HoldId, Peer, RoutedProtocol, Target, UpstreamFailure, UpstreamId,
 };
 use homing_os::clock::nanos;
 use homing_os::{driver, tcp};
-use homing_tls::TlsPeer;
+use homing_tls::{TlsError, TlsErrorKind, TlsPeer};
 use homing_wire::identity::{BackendId, BackendService};
 
 use super::client::Client;
@@ -214,10 +214,10 @@ impl Client {
         match input.plain {
             Ok(plain) if plain.is_empty() => {}
             Ok(plain) => self.tell(Event::Received(Peer::Upstream(id), &plain), env),
-            Err(fault) => return self.link_failed(id, fault.explain(TlsPeer::Backend), env),
+            Err(fault) => return self.tls_failed(id, &fault, env),
         }
         if let Some(fault) = later_fault.filter(|_| self.links.contains_key(&id)) {
-            self.link_failed(id, fault.explain(TlsPeer::Backend), env);
+            self.tls_failed(id, &fault, env);
         } else if has_finished {
             self.link_finished(id, env);
         }
@@ -228,6 +228,23 @@ impl Client {
             link.has_finished = true;
             self.tell(Event::Finished(Peer::Upstream(id)), env);
         }
+    }
+
+    /// Fails a link. Its holds learn of a failed handshake here, since the dialogue sees only a lost connection.
+    fn tls_failed(&mut self, id: UpstreamId, error: &TlsError, env: &mut RoutedContext<'_>) {
+        if let Some(link) = self.links.get(&id)
+            && error.kind() != TlsErrorKind::Other
+        {
+            for hold in self.holds.values_mut() {
+                if hold
+                    .target()
+                    .is_some_and(|target| target.address == link.address())
+                {
+                    hold.source.get_or_insert(FailureSource::Tls);
+                }
+            }
+        }
+        self.link_failed(id, error.explain(TlsPeer::Backend), env);
     }
 
     fn link_failed(&mut self, id: UpstreamId, why: String, env: &mut RoutedContext<'_>) {

@@ -131,7 +131,7 @@ impl Client {
                     .outcomes
                     .record(attempt, UserOutcome::Failed(fault), env.now);
             } else {
-                user_table.record_failure(user, attempt, fault, env.now);
+                user_table.record_failure(user, attempt, None, fault, env.now);
             }
         }
     }
@@ -154,6 +154,9 @@ impl Client {
             // A kick or a move has ended the delivery.
             Fault::Ring if matches!(hold.state, HoldState::Void(Some(_))) => None,
             Fault::Ring if lacks_passdb_answer => Some(Fault::Auth),
+            Fault::BackendUnreachable if hold.source == Some(FailureSource::Tls) => {
+                Some(Fault::BackendTls)
+            }
             fault => Some(fault),
         }
     }

@@ -81,7 +81,7 @@ impl Worker {
                     .mailbox(other)
                     .send(ThreadCommand::MakeRoom(arrived)),
                 None => {
-                    self.report_limit(limit, now);
+                    self.report_limit(&fd, &service, limit, now);
                     let why = limit_reached(limit);
                     return self.turn_away(&fd, &service, TurnedAway::Limit, &why, now);
                 }
@@ -98,18 +98,27 @@ impl Worker {
 
     /// Counts a client that is refused at the limit for the status, if sessions fill nine tenths of the limit. Otherwise
     /// a flood of connections without a login is the cause, which anybody can send.
-    fn report_limit(&self, limit: SessionLimit, now: Mono) {
-        if self.thread.link.registry.sessions.len() >= limit.most - limit.most / 10 {
-            let user_table = self.thread.placement.user_table();
-            user_table
-                .failures
-                .lock()
-                .count(Reason::ConnectionLimit, now);
-            user_table
-                .outcomes
-                .rejections
-                .lock()
-                .record(Fault::Limit, now);
+    ///
+    /// A stranger can also fill the last tenth, so the verdict ignores a network from which nobody has logged in.
+    fn report_limit(&self, fd: &OwnedFd, service: &Served, limit: SessionLimit, now: Mono) {
+        if self.thread.link.registry.sessions.len() < limit.most - limit.most / 10 {
+            return;
+        }
+        let user_table = self.thread.placement.user_table();
+        user_table
+            .failures
+            .lock()
+            .count(Reason::ConnectionLimit, now);
+        let outcomes = &user_table.outcomes;
+        let harms_users = match service {
+            Served::Routed(_) => true,
+            // A load balancer has not named its client yet, and brings the real users too.
+            Served::Login(service) => homing_os::peer(fd).is_some_and(|peer| {
+                service.is_balancer(peer.ip()) || outcomes.clients.knows_network(peer.ip())
+            }),
+        };
+        if harms_users {
+            outcomes.rejections.lock().record(Fault::Limit, now);
         }
     }
 

@@ -9,7 +9,7 @@ use homing_api::verdict::Answer::{AtRisk, No, Partly};
 use homing_api::verdict::{Answer, BackendUse, Cause, CertificateUse, CheckResult, Standing};
 use homing_core::failures::Reason;
 use homing_wire::home::HomeFault;
-use homing_wire::outcomes::UserOutcome::{Failed, FailedUnproven, Served};
+use homing_wire::outcomes::UserOutcome::{Failed, FailedNewClient, FailedUnproven, Served};
 use homing_wire::outcomes::{Fault, UserOutcome};
 
 use Blamed::{AllBackends, AllProxies, Backend, Nobody, Proxy};
@@ -161,6 +161,7 @@ pub static SITUATIONS: &[Situation] = &[
         Backend(1),
         |stage| {
             stage.users.users = 3_000_000;
+            stage.users.are_regulars = true;
             stage.users.per_minute = 6000;
             stage.users.protocols = &["imap"];
             stage.users.fate = |visit| fails_if(visit.user % 9 == 1, Fault::BackendError);
@@ -605,6 +606,7 @@ pub static SITUATIONS: &[Situation] = &[
         Backend(1),
         |stage| {
             stage.is_new = true;
+            stage.users.are_regulars = true;
             stage.each_proxy(|proxy| proxy.backends[1].check = CheckResult::Unknown);
             stage.users.fate = |visit| fails_if(visit.backend == 1, Fault::BackendUnreachable);
         },
@@ -693,17 +695,17 @@ pub static SITUATIONS: &[Situation] = &[
     }),
     harmless("one broken mailbox", |stage| {
         stage.users.per_minute = 0;
-        stage.add_strangers(1, |_| Some(Failed(Fault::BackendError)));
+        stage.add_regulars(1, |_| Some(Failed(Fault::BackendError)));
     }),
     harmless("one user fails at all proxies", |stage| {
         stage.users.per_minute = 0;
-        stage.add_strangers(1, |_| Some(Failed(Fault::Auth)));
+        stage.add_regulars(1, |_| Some(Failed(Fault::Auth)));
     }),
     harmless("twelve broken mailboxes among millions", |stage| {
         stage.users.users = 3_000_000;
         stage.users.per_minute = 6000;
         stage.users.protocols = &["imap"];
-        stage.add_strangers(12, |_| Some(Failed(Fault::BackendError)));
+        stage.add_regulars(12, |_| Some(Failed(Fault::BackendError)));
     }),
     harmless("backend drain", |stage| {
         stage.fail_checks(1, BackendUse::Unused, false);
@@ -726,9 +728,111 @@ pub static SITUATIONS: &[Situation] = &[
     ),
     harmless("rolling upgrade", |stage| {
         stage.each_proxy(|proxy| proxy.has_fencing = true);
+        stage.proxies[1].standing = Standing::Starting;
+        stage.unknown.push((2, NoAnswer::Unsupported, None));
+    }),
+    fault(
+        "proxy answers no queries beside an older one",
+        AtRisk,
+        Cause::ProxySilent,
+        Proxy(1),
+        |stage| {
+            stage.unknown = vec![
+                (1, NoAnswer::Timeout, None),
+                (2, NoAnswer::Unsupported, None),
+            ];
+        },
+    ),
+    harmless("proxy behind Dovecot's director", |stage| {
+        stage.proxies.push(stage.proxies[0].clone());
+        stage.has_deaf_neighbour = true;
         stage.unknown = vec![
-            (1, NoAnswer::Timeout, None),
-            (2, NoAnswer::Unsupported, None),
+            (1, NoAnswer::Unsupported, None),
+            (2, NoAnswer::Timeout, None),
         ];
     }),
+    fault(
+        "real names with odd passwords upset the passdb",
+        AtRisk,
+        Cause::LoginsFail,
+        AllBackends,
+        |stage| {
+            stage.users.protocols = &["imap"];
+            stage.users.fate = |_| Some(FailedNewClient(Fault::BackendError));
+        },
+    ),
+    fault(
+        "two real names upset the auth service",
+        AtRisk,
+        Cause::AuthFails,
+        AllProxies,
+        |stage| {
+            stage.users.fate = |_| None;
+            stage.add_strangers(2, |_| Some(FailedNewClient(Fault::Auth)));
+        },
+    ),
+    fault(
+        "a flood with real names is turned away",
+        AtRisk,
+        Cause::ProxyFull,
+        AllProxies,
+        |stage| {
+            stage.add_strangers(1000, |_| Some(FailedNewClient(Fault::Limit)));
+        },
+    ),
+    fault(
+        "a flood with real names waits for the backends",
+        AtRisk,
+        Cause::LoginsSlow,
+        AllBackends,
+        |stage| {
+            stage.add_strangers(1000, |_| Some(FailedNewClient(Fault::Slow)));
+        },
+    ),
+    fault(
+        "a flood keeps users out",
+        Partly,
+        Cause::ProxyFull,
+        Proxy(1),
+        |stage| {
+            stage.users.protocols = &["imap"];
+            stage.users.fate = |visit| fails_if(visit.proxy == 1, Fault::Limit);
+            stage.add_strangers(1000, |visit| {
+                (visit.proxy == 1).then_some(FailedNewClient(Fault::Limit))
+            });
+        },
+    ),
+    fault(
+        "a passdb dies right after an upgrade",
+        Partly,
+        Cause::LoginsFail,
+        Backend(1),
+        |stage| {
+            stage.is_upgraded = true;
+            stage.users.protocols = &["imap"];
+            stage.users.fate = |visit| fails_if(visit.backend == 1, Fault::BackendError);
+        },
+    ),
+    fault(
+        "a userdb dies right after an upgrade",
+        Partly,
+        Cause::DeliveriesDeferred,
+        AllBackends,
+        |stage| {
+            stage.is_upgraded = true;
+            stage.users.protocols = &["lmtp"];
+            stage.users.fate = |_| Some(FailedUnproven(Fault::Deferred));
+        },
+    ),
+    fault(
+        "dead auth server, and all proxies have restarted",
+        No,
+        Cause::AuthFails,
+        AllProxies,
+        |stage| {
+            stage.is_new = true;
+            stage.users.protocols = &["imap"];
+            stage.users.fate = |_| Some(Failed(Fault::Auth));
+        },
+    ),
 ];

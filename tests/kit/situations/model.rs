@@ -1,5 +1,7 @@
 //! Three proxies and three backends in memory. Made-up clients go through the real outcome log into the real verdict.
 
+use std::net::{IpAddr, Ipv4Addr};
+
 use homing_api::ring_report::NoAnswer;
 use homing_api::verdict::{
     BackendEvidence, BackendUse, CertificateUse, CheckResult, CheckedService, FailureKind,
@@ -12,10 +14,17 @@ use homing_user_table::outcomes::Outcomes;
 use homing_user_table::proven::TableEntry;
 use homing_wire::identity::BackendId;
 use homing_wire::outcomes::{UserOutcome, sample_hash};
+use homing_wire::upgrade::Features;
+use homing_wire::upgrade_state::{self, SectionWriter, Transfer, sections};
 
 /// When every staged fault begins, seconds since 1970.
 pub const ONSET: u64 = 1_800_000_000;
 pub const DAY: u64 = 86_400;
+
+/// The address from which all users log in.
+pub const HOME: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 1));
+/// An address from which nobody has logged in.
+pub const ELSEWHERE: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 2));
 
 pub fn backend(index: usize) -> BackendId {
     [192, 0, 2, 1 + index as u8].into()
@@ -41,7 +50,10 @@ pub struct Crowd {
     pub users: usize,
     pub per_minute: usize,
     pub protocols: &'static [&'static str],
-    /// What the proxy records. `Failed` stands for a name whose hash is in the user table. `None`: nothing.
+    /// All have logged in at each proxy long before the model begins.
+    pub are_regulars: bool,
+    /// What the proxy records. `Failed` stands for a name whose hash is in the user table, and `FailedNewClient` for
+    /// such a name from [`ELSEWHERE`]. `None`: nothing.
     pub fate: fn(Visit) -> Option<UserOutcome>,
 }
 
@@ -51,10 +63,14 @@ pub struct Stage {
     pub proxies: Vec<ProxyEvidence>,
     /// The proxies that give no evidence, each with the time since the ring misses it.
     pub unknown: Vec<(usize, NoAnswer, Option<u64>)>,
+    /// The older proxy among the unknown ones is Dovecot's director.
+    pub has_deaf_neighbour: bool,
     pub users: Crowd,
     pub strangers: Option<Crowd>,
     /// The proxies start at [`ONSET`], and so have served nobody.
     pub is_new: bool,
+    /// The proxies are upgraded at [`ONSET`].
+    pub is_upgraded: bool,
     pub username_hash: &'static str,
 }
 
@@ -68,20 +84,24 @@ impl Stage {
         });
         let proxy = ProxyEvidence {
             backends: backends.collect(),
+            checked_protocols: ["imap".to_owned()].into(),
             ..ProxyEvidence::default()
         };
         Stage {
             proxies: vec![proxy; 3],
             unknown: Vec::new(),
+            has_deaf_neighbour: false,
             users: Crowd {
                 prefix: "user",
                 users: 60,
                 per_minute: 240,
                 protocols: &["imap", "lmtp"],
+                are_regulars: false,
                 fate: |_| Some(UserOutcome::Served),
             },
             strangers: None,
             is_new: false,
+            is_upgraded: false,
             username_hash: "%Lu",
         }
     }
@@ -163,15 +183,41 @@ impl Stage {
             users: names,
             per_minute: 1200,
             protocols: &["imap"],
+            are_regulars: false,
             fate,
         });
     }
+
+    /// As [`Stage::add_strangers`], for further users who have logged in before.
+    pub fn add_regulars(&mut self, users: usize, fate: fn(Visit) -> Option<UserOutcome>) {
+        self.add_strangers(users, fate);
+        self.strangers = self.strangers.map(|crowd| Crowd {
+            are_regulars: true,
+            ..crowd
+        });
+    }
+}
+
+/// The outcomes of the process that takes over from `old`.
+fn upgraded(old: &Outcomes) -> Outcomes {
+    let mut restored = Default::default();
+    SectionWriter::run(
+        old,
+        upgrade_state::Stage::Serving,
+        Features::ALL,
+        |payload| {
+            assert!(sections(&payload).all(|section| Outcomes::restore(&mut restored, section)));
+        },
+    );
+    let new = Outcomes::default();
+    new.resume(restored);
+    new
 }
 
 /// The clock, the proxies' logs and the last verdict.
 pub struct Model {
     now: u64,
-    logs: [Outcomes; 3],
+    logs: [Outcomes; 4],
     previous: Option<Verdict>,
 }
 
@@ -189,6 +235,9 @@ impl Model {
             for _ in 0..3 {
                 model.run(&stage.repaired(), 20);
             }
+        }
+        if stage.is_upgraded {
+            model.logs = model.logs.each_ref().map(upgraded);
         }
         model
     }
@@ -231,15 +280,25 @@ impl Model {
                     protocol,
                 };
                 let log = &self.logs[visit.proxy];
-                match (crowd.fate)(visit) {
+                let from = |client| (protocol != "lmtp").then_some(client);
+                let fate = (crowd.fate)(visit);
+                if let Some(client) = from(HOME)
+                    && (crowd.are_regulars || fate == Some(UserOutcome::Served))
+                {
+                    log.clients.remember(hash, client);
+                }
+                match fate {
+                    Some(UserOutcome::FailedNewClient(fault)) => {
+                        log.record_failure(attempt, from(ELSEWHERE), fault, found, now)
+                    }
                     Some(UserOutcome::Served) => {
                         log.record(attempt, UserOutcome::Served, now);
                     }
                     Some(UserOutcome::Failed(fault)) => {
-                        log.record_failure(attempt, fault, found, now)
+                        log.record_failure(attempt, from(HOME), fault, found, now)
                     }
                     Some(UserOutcome::FailedUnproven(fault)) => {
-                        log.record_failure(attempt, fault, missing, now)
+                        log.record_failure(attempt, from(HOME), fault, missing, now)
                     }
                     None => {}
                 }
@@ -249,6 +308,7 @@ impl Model {
 
     fn evidence(&self, stage: &Stage) -> TierEvidence {
         let mut tier = TierEvidence {
+            has_deaf_neighbour: stage.has_deaf_neighbour,
             now: self.now,
             ..TierEvidence::default()
         };
@@ -262,6 +322,8 @@ impl Model {
             }
             let evidence = ProxyEvidence {
                 outcomes: self.logs[index].rows(Mono(self.now * Mono::SECOND)),
+                earlier_outcomes: self.logs[index].earlier_rows(Mono(self.now * Mono::SECOND)),
+                knows_clients: !self.logs[index].clients.is_empty(),
                 proven_services: self.logs[index].proven_services(),
                 ..state.clone()
             };
