@@ -5,13 +5,16 @@ use std::collections::BTreeSet;
 use super::conversation::Conversation;
 use super::sessions::{Ended, FIRST_PAUSE, STEADY_COUNTS};
 use crate::Response;
-use crate::requests::{ApiRequest, RingSessions, RingWhy};
+use crate::requests::{ApiRequest, RingSessions};
 use crate::ring_report::{RingReport, RingSession};
-use homing_wire::admin::{MAX_LINE, MailSessionRow};
+use homing_wire::admin::{Command, MAX_LINE, MailSessionRow, Peer};
+use homing_wire::ring::MemberId;
 
 /// One user's sessions at the other proxies, as they were before a command.
 pub(super) struct RemoteSessions {
     question: RingSessions,
+    /// The proxy that was asked. The operation counts the sessions there by itself.
+    own: String,
     sessions: Vec<RingSession>,
     /// The proxies that have not listed all sessions of the user.
     uncounted: BTreeSet<String>,
@@ -49,24 +52,18 @@ impl RemoteSessions {
         if is_alone || !features.is_mail_only && report.sessions.is_empty() {
             return Ok(None);
         }
-        // Only for this proxy's name in reports. The operation counts the sessions here by itself.
-        let Ok(own) = proxy
-            .typed(RingWhy {
-                user: question.user.clone(),
-                local: true,
-            })
+        let Some(own) = own_name(proxy)
             .await?
+            .filter(|own| report.answered.contains(own))
         else {
             return Ok(None);
         };
-        let uncounted = incomplete(&report)
-            .filter(|name| !own.answered.contains(name))
-            .collect();
+        let uncounted = incomplete(&report).collect();
         let mut sessions = report.sessions;
-        sessions
-            .retain(|session| !own.answered.contains(&session.proxy) && is_to_end(&session.row));
+        sessions.retain(|session| session.proxy != own && is_to_end(&session.row));
         Ok(Some(RemoteSessions {
             question,
+            own,
             sessions,
             uncounted,
         }))
@@ -93,15 +90,14 @@ impl RemoteSessions {
         }
         *ended.sessions_ended.get_or_insert(0) += gone as u64;
         *ended.sessions_survived.get_or_insert(0) += self.sessions.len() as u64;
+        self.uncounted.remove(&self.own);
         ended.uncounted_proxies = Some(Vec::from_iter(self.uncounted));
     }
 
-    /// Returns how many sessions have ended. Those of a silent proxy count neither as ended nor as survived.
+    /// Returns how many sessions have ended. Only a complete list shows that: a session that is missing from a
+    /// truncated one, or whose proxy is silent, counts neither as ended nor as survived.
     fn remove_ended(&mut self, report: &RingReport) -> usize {
         self.uncounted.extend(incomplete(report));
-        self.sessions
-            .retain(|session| report.answered.contains(&session.proxy));
-        let before = self.sessions.len();
         let live = BTreeSet::from_iter(
             report
                 .sessions
@@ -109,12 +105,57 @@ impl RemoteSessions {
                 .map(|session| (&session.proxy, &session.row.session)),
         );
         self.sessions
-            .retain(|session| live.contains(&(&session.proxy, &session.row.session)));
-        before - self.sessions.len()
+            .extract_if(.., |session| {
+                !live.contains(&(&session.proxy, &session.row.session))
+            })
+            .filter(|missing| {
+                report.answered.contains(&missing.proxy)
+                    && !report.truncated.contains(&missing.proxy)
+            })
+            .count()
     }
+}
+
+/// What reports call the proxy that is asked.
+async fn own_name<C: Conversation>(proxy: &mut C) -> Result<Option<String>, C::Fault> {
+    let peers: Vec<Peer> = proxy.rows(&Command::DirectorList { tls: false }).await?;
+    let own = peers.iter().find(|peer| peer.kind == "self");
+    Ok(own.and_then(|peer| Some(MemberId::new(peer.address?, peer.port?).to_string())))
 }
 
 fn incomplete(report: &RingReport) -> impl Iterator<Item = String> {
     let silent = report.unanswered.iter().map(|silent| &silent.proxy);
     silent.chain(&report.truncated).cloned()
+}
+
+#[test]
+fn only_a_complete_list_shows_that_a_session_has_ended() {
+    let session = |proxy: &str, id: &str| -> RingSession {
+        let json = serde_json::json!({
+            "director": proxy, "session": id, "user": "ann", "protocol": "imap", "client": "10.0.0.1",
+            "backend": "10.2.0.1", "since": 0, "idle_seconds": 0, "bytes_to_backend": 0, "bytes_to_client": 0,
+            "tls": false,
+        });
+        serde_json::from_value(json).expect("a session")
+    };
+    let mut remote = RemoteSessions {
+        question: RingSessions::default(),
+        own: "own".to_owned(),
+        sessions: vec![
+            session("whole", "a"),
+            session("cut", "b"),
+            session("cut", "c"),
+            session("silent", "d"),
+        ],
+        uncounted: BTreeSet::new(),
+    };
+    let report = RingReport {
+        sessions: vec![session("cut", "b")],
+        answered: vec!["whole".to_owned(), "cut".to_owned()],
+        truncated: vec!["cut".to_owned()],
+        ..RingReport::default()
+    };
+    assert_eq!(remote.remove_ended(&report), 1);
+    assert_eq!(remote.sessions, report.sessions);
+    assert!(remote.uncounted.contains("cut"));
 }

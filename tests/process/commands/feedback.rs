@@ -23,6 +23,8 @@ fn a_kick_and_a_move_count_each_session_of_the_tier_once() {
             "{moved}"
         );
     }
+    let (_, _, errors) = tier.run(0, &["backend", "disable", &tier.backend(home)]);
+    assert!(errors.contains("alone: the ring has 3 proxies"), "{errors}");
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use crate::operator::connection::client::Client;
 use crate::operator::failure::{Code, Failure};
+use crate::print::is_for_people;
 use homing_api::operator::Ended;
 use homing_wire::admin::{Command, Misplaced, Peer};
 use homing_wire::words::exact_duration;
@@ -69,7 +70,14 @@ pub(crate) fn name_counted(client: &mut Client, ended: &Ended) {
         }
     } else if let (Some(_), Some(count)) = (ended.sessions_ended, proxies(client)) {
         let place = client.place();
-        eprintln!("sessions are counted at {place} alone: the ring has {count} proxies");
+        match is_for_people() {
+            true => eprintln!(
+                "Only this proxy's sessions are counted. The command applies to all {count} proxies."
+            ),
+            false => {
+                eprintln!("sessions are counted at {place} alone: the ring has {count} proxies")
+            }
+        }
     }
 }
 
