@@ -164,15 +164,29 @@ fn parse() -> Result<Cli, clap::Error> {
     Cli::from_arg_matches(&matches)
 }
 
+/// Prints the help that was asked for, or what is wrong with the command line.
+fn explain_usage(error: &clap::Error) -> ExitCode {
+    // Nothing can be done when the message cannot be printed.
+    let _ = error.print();
+    // The parser stops at the first wrong word, which may stand before these.
+    let has = |name: &str| {
+        let mut words = std::env::args_os().skip(1);
+        words.any(|word| word.to_string_lossy().split('=').next() == Some(name))
+    };
+    if !error.use_stderr() {
+        ExitCode::SUCCESS
+    } else if has("status") && has("--check") {
+        operator::exit(Ok(operator::reject_check(error, has("--json"))))
+    } else {
+        ExitCode::from(USAGE)
+    }
+}
+
 /// Runs the command that the process was started with.
 pub fn main() -> ExitCode {
     let cli = match parse() {
         Ok(cli) => cli,
-        Err(error) => {
-            // Nothing can be done when the message cannot be printed.
-            let _ = error.print();
-            return ExitCode::from(if error.use_stderr() { USAGE } else { 0 });
-        }
+        Err(error) => return explain_usage(&error),
     };
     if cli.expand_env || is_switched_on("HOMING_EXPAND_ENV") {
         settings::expand_variables();

@@ -38,6 +38,7 @@ pub(super) use options::args::OperatorCommand;
 pub(super) use proxy::trust::remarks as trust_remarks;
 pub(super) use tier::call;
 pub(super) use tier::settings::{ConfigShowArgs, show as show_config};
+pub(super) use tier::verdict::reject_check;
 
 use backends::up::{self, Afterwards};
 use backends::{changes, drain, flush, health, plan_command, restore};

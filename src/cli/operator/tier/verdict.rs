@@ -18,6 +18,20 @@ const CHECK_LIMIT: Duration = Duration::from_secs(8);
 pub(crate) fn check(common: &AdminOptions) -> Outcome {
     let verdict =
         connect(common).and_then(|client| require(&mut client.with_reply_limit(CHECK_LIMIT)));
+    report(verdict, common.json)
+}
+
+/// `homing status --check` with a command line that cannot be parsed.
+pub(crate) fn reject_check(error: &clap::Error, is_json: bool) -> Outcome {
+    let text = error.to_string();
+    let cause = text.lines().next().unwrap_or_default();
+    report(
+        Err(Failure::usage(cause.trim_start_matches("error: "))),
+        is_json,
+    )
+}
+
+fn report(verdict: Result<Verdict, Failure>, is_json: bool) -> Outcome {
     let mut outcome = Outcome::default();
     match verdict.as_ref().map(|verdict| verdict.answer) {
         Ok(Answer::Yes) => {}
@@ -30,7 +44,7 @@ pub(crate) fn check(common: &AdminOptions) -> Outcome {
         Err(failure) => format!("Unknown: {}", failure.text),
     };
     let printed = match verdict {
-        _ if !common.json => output::print(&plugin_line(&summary)),
+        _ if !is_json => output::print(&plugin_line(&summary)),
         Ok(verdict) => output::json(&verdict),
         Err(_) => output::json(&serde_json::json!({ "answer": "unknown", "summary": summary })),
     };
