@@ -1,5 +1,6 @@
 //! What has come of this process's reloads and upgrades. Control writes it, and operators read it.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
@@ -15,12 +16,15 @@ pub struct ProcessRecord {
     reloaded_backends: ArcSwapOption<Vec<ConfiguredBackend>>,
 }
 
-impl Default for ProcessRecord {
-    fn default() -> ProcessRecord {
+impl ProcessRecord {
+    /// The record of this process, which has just started from `config_file`.
+    pub fn new(config_file: &Path) -> ProcessRecord {
+        let absolute = std::path::absolute(config_file).ok();
         let status = ProcessStatus {
             pid: std::process::id(),
             version: release::VERSION.to_owned(),
             commit: release::commit().to_owned(),
+            config_file: absolute.and_then(|path| path.to_str().map(str::to_owned)),
             started: clock::real().0,
             ..ProcessStatus::default()
         };
@@ -29,9 +33,7 @@ impl Default for ProcessRecord {
             reloaded_backends: ArcSwapOption::empty(),
         }
     }
-}
 
-impl ProcessRecord {
     /// The current status of the process.
     pub fn status(&self) -> ProcessStatus {
         self.status.lock().clone()

@@ -28,6 +28,9 @@ pub struct ProcessStatus {
     /// The commit from which that was built.
     #[serde(default)]
     pub commit: String,
+    /// The absolute path of the process's configuration file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub config_file: Option<String>,
     /// When the process began, seconds since 1970.
     pub started: u64,
     /// Reloads that the process has begun.

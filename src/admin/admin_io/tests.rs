@@ -83,7 +83,7 @@ impl Stage {
         let daemon = DaemonHandles {
             mail: Arc::default(),
             state_disk: Arc::default(),
-            process: Arc::default(),
+            process: Arc::new(crate::ProcessRecord::new("homing.toml".as_ref())),
             verdict: Default::default(),
             user_map: homing_cluster::user_map::UserMapLoader::new(
                 Arc::clone(&user_table),

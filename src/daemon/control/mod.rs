@@ -140,6 +140,8 @@ pub struct Origin {
     pub before: Option<ReceivedState>,
     /// The file of `user_map`, which was read while the process before this one still served.
     pub map_file: Option<MapFile>,
+    /// The configuration file, as the command line names it.
+    pub config_file: std::path::PathBuf,
     /// How another process takes over from this one; `None`: none may.
     pub succession: Option<Succession>,
     /// Dovecot's master, when it started us.
@@ -244,7 +246,7 @@ struct Shared {
 /// The executor cannot be made.
 pub fn run(control: Control) -> Result<(), ControlError> {
     let mut origin = control.origin;
-    let handles = SharedHandles::new(&control.own, control.user_map)?;
+    let handles = SharedHandles::new(&origin.config_file, &control.own, control.user_map)?;
     // Taken before the ring thread can change it.
     let lookups = &control.lookups;
     let initial = lookups.user_table().snapshot();

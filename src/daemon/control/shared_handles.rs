@@ -1,5 +1,6 @@
 //! What several threads have in common.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use homing_admin::ProcessRecord;
@@ -24,6 +25,7 @@ pub(super) struct SharedHandles {
 
 impl SharedHandles {
     pub(super) fn new(
+        config_file: &Path,
         own: &Arc<MailProxy>,
         user_map: Arc<UserMapLoader>,
     ) -> std::io::Result<SharedHandles> {
@@ -35,7 +37,7 @@ impl SharedHandles {
             own: Arc::clone(own),
             user_map,
             state_disk: Arc::default(),
-            process: Arc::default(),
+            process: Arc::new(ProcessRecord::new(config_file)),
         })
     }
 }

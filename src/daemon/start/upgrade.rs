@@ -54,6 +54,7 @@ pub(super) fn run_as_successor(
         left: Vec::new(),
         before: Some(all),
         map_file,
+        config_file: args.file.clone(),
         succession: Some(succession(&settings, &args.file)?),
         master: None,
         handed: handed.collect(),

@@ -3,6 +3,7 @@
 //! | module | what |
 //! |---|---|
 //! | `source` | what the options and the settings say of the proxy |
+//! | `search` | the proxy of a configuration file with a typo |
 //! | `place` | where proxies and backends are that an operator names |
 //! | `backends` | which backends an argument means |
 //! | `client` | one connection |
@@ -12,4 +13,5 @@ pub(super) mod backends;
 pub(super) mod client;
 pub(crate) mod legacy;
 pub(super) mod place;
+mod search;
 pub(super) mod source;

@@ -14,6 +14,7 @@ use homing_mail::name::{Rules, hashed};
 use super::client::Client;
 use super::legacy;
 use super::place::Place;
+use super::search;
 use crate::operator::failure::{Code, Failure};
 use homing_core::user_hash::Template;
 use homing_daemon::sockets::default_admin;
@@ -140,25 +141,41 @@ impl<'a> Source<'a> {
             Ok(None) => Place::Unix(PathBuf::from(DEFAULT_SOCKET)),
             Err(problems) => return self.connect_despite(problems),
         };
-        Client::connect(place).or_else(|failure| self.connect_to_default(failure))
+        Client::connect(place.clone())
+            .or_else(|failure| self.connect_to_default(failure))
+            .or_else(|failure| self.connect_near(&place).ok_or(failure))
     }
 
-    /// Connects although the file has errors. Only a socket that is known to belong to this file is tried.
+    /// Looks for the proxy if the socket of a valid file is missing, since a typo in a path is no error of the file.
+    fn connect_near(&self, stated: &Place) -> Option<Client> {
+        static WARNED: Once = Once::new();
+        if !matches!(stated, Place::Unix(path) if matches!(path.try_exists(), Ok(false))) {
+            return None;
+        }
+        let client = search::connect_to_guessed(self.file(), &[])?;
+        WARNED.call_once(|| {
+            let found = client.place();
+            eprintln!("homing: warning: the configuration file names the admin socket {stated}, but its proxy listens on {found}");
+        });
+        Some(client)
+    }
+
+    /// Connects although the file has errors. A proxy that runs from another file gets no command.
     fn connect_despite(&self, problems: &[Problem]) -> Result<Client, Failure> {
         let default =
             default_admin::path().filter(|socket| default_admin::belongs_to(socket, self.file()));
         let written = settings::admin_address(self.file()).map(|address| of_address(&address));
         let mut remedy = "-a names the admin socket without it".to_owned();
-        for place in default.map(Place::Unix).into_iter().chain(written) {
-            match Client::connect(place) {
-                Ok(client) => {
-                    warn(problems);
-                    return Ok(client);
-                }
-                Err(failure) => remedy = failure.text,
-            }
-        }
-        Err(unusable(problems, &remedy))
+        let stated = Vec::from_iter(default.map(Place::Unix).into_iter().chain(written));
+        let client = stated.iter().find_map(|place| {
+            search::connect_to_stated(place.clone(), self.file())
+                .map_err(|failure| remedy = failure.text)
+                .ok()
+        });
+        client
+            .or_else(|| search::connect_to_guessed(self.file(), &stated))
+            .inspect(|_| warn(problems))
+            .ok_or_else(|| unusable(problems, &remedy))
     }
 
     /// Tries the default admin socket, unless it is that of another Homing than the one that is meant. `failure`: why the
@@ -372,7 +389,7 @@ fn of_settings(settings: &Config) -> Place {
     }
 }
 
-fn of_address(address: &settings::ListenAddress) -> Place {
+pub(super) fn of_address(address: &settings::ListenAddress) -> Place {
     match address {
         settings::ListenAddress::Unix(path) | settings::ListenAddress::Fifo(path) => {
             Place::Unix(path.clone())
