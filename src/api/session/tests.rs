@@ -299,6 +299,7 @@ fn the_line_of_a_restore_has_a_limit_too() {
     for (end, is_read) in [(b"\n", true), (b" ", false)] {
         let mut session = session();
         session.receive(RESTORE);
+        assert_eq!(session.next_command(), None);
         session.receive(&vec![b' '; session.room() - 1]);
         session.receive(end);
         assert_eq!(session.next_command().is_some(), is_read);
