@@ -767,6 +767,8 @@ pub static SITUATIONS: &[Situation] = &[
         Cause::AuthFails,
         AllProxies,
         |stage| {
+            stage.users.users = 6;
+            stage.users.per_minute = 18;
             stage.users.fate = |_| None;
             stage.add_strangers(2, |_| Some(FailedNewClient(Fault::Auth)));
         },
