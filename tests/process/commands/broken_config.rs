@@ -162,13 +162,14 @@ fn the_admin_socket_is_guessed_after_a_typo_in_any_line() {
         (String::new(), unix("/run/dovecot/director-admin")),
     ] {
         for broken in typos(&format!("{settings}{rest}")) {
-            let names_another_port = broken
-                .split('"')
-                .filter_map(|value| value.parse().ok())
+            let names_another_address = broken
+                .lines()
+                .filter_map(|line| line.strip_prefix("address = "))
+                .filter_map(|value| value.trim_matches('"').parse().ok())
                 .any(|address| ListenAddress::Tcp(address) != socket);
             assert_eq!(
                 guess_admin_addresses(&broken, &|address| [&socket, &imap].contains(&address)),
-                Vec::from_iter((!names_another_port).then(|| socket.clone())),
+                Vec::from_iter((!names_another_address).then(|| socket.clone())),
                 "{broken}"
             );
         }
