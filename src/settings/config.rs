@@ -31,7 +31,7 @@ use super::{
 use homing_wire::identity::BackendId;
 
 const FLUSH_TARGETS: &str = "unix:PATH, tcp:HOST:PORT or exec:PROGRAM";
-const PEM_FILES: &str = "absolute paths, each optionally with one * wildcard";
+const PEM_FILES: &str = "absolute paths, each optionally with * wildcards";
 
 declare_settings! {
     /// All proxies of the ring, this one included. Empty: alone. Without a port an item has the port of the ring

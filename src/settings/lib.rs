@@ -319,7 +319,7 @@ choice! {
     }
 }
 
-/// A certificate and its key. For mail clients both may have one `*`, which stands for the same part of a name.
+/// A certificate and its key. For mail clients both may be patterns with `*`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Certificate {
     /// PEM file with the certificate, and those between it and the authority.

@@ -1,7 +1,7 @@
 //! Files of certificates and their keys: which there are, what is in them, and whether they have changed. Root reads them
 //! at a start, and the keeper from then on, since the user who runs often may not.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use homing_mail::Secret;
 use serde::{Deserialize, Serialize};
@@ -13,6 +13,8 @@ use homing_settings::Certificate;
 use homing_tls::chain::{Chain, ChainError};
 use homing_tls::pem::FormatError;
 use homing_tls::trust::{self, TrustFileError};
+
+use crate::tls::certificate_pattern::{Found, Pattern, is_absent};
 
 /// Most certificates that a pattern may find.
 const MAX_FOUND: usize = 10_000;
@@ -41,9 +43,8 @@ pub struct Unreadable {
 impl Content {
     /// Whether the content belongs to this pair of the configuration, which may be a pattern.
     pub(crate) fn is_of(&self, pair: &Certificate) -> bool {
-        let pattern = star(&pair.cert).filter(|_| self.found);
-        let cert = self.pair.cert.to_str().unwrap_or_default();
-        let matches = |(before, behind)| cert.starts_with(before) && cert.ends_with(behind);
+        let pattern = Pattern::new(pair).filter(|_| self.found);
+        let matches = |pattern: Pattern| pattern.pair_of(&self.pair.cert).is_some();
         pattern.is_some_and(matches) || self.pair == *pair
     }
 
@@ -128,7 +129,7 @@ pub fn read(pairs: &[Certificate]) -> Vec<Content> {
                 }),
             });
         }
-        let found = star(&pair.cert).is_some();
+        let found = Pattern::new(pair).is_some();
         contents.extend(all.into_iter().map(|pair| Content {
             files: read_pair(&pair),
             found,
@@ -182,32 +183,18 @@ fn read_pair(pair: &Certificate) -> Result<(Vec<u8>, Vec<u8>), Unreadable> {
     Ok((read(&pair.cert)?.to_vec(), read(&pair.key)?.to_vec()))
 }
 
-/// What stands before and behind the `*` of a path.
-pub fn star(path: &Path) -> Option<(&str, &str)> {
-    path.to_str()?.split_once('*')
-}
-
 /// The pairs that a pattern stands for; a pair without one is itself.
 fn expand(pair: &Certificate) -> Vec<Certificate> {
-    let (Some((before, behind)), Some(key)) = (star(&pair.cert), star(&pair.key)) else {
+    let Some(pattern) = Pattern::new(pair) else {
         return vec![pair.clone()];
     };
-    let escape = glob::Pattern::escape;
-    let pattern = format!("{}*{}", escape(before), escape(behind));
-    let Ok(paths) = glob::glob(&pattern) else {
-        return Vec::new();
-    };
-    let pair_of = |cert: PathBuf| {
-        let name = cert.to_str()?.strip_prefix(before)?.strip_suffix(behind)?;
-        let key = PathBuf::from(format!("{}{name}{}", key.0, key.1));
-        // A volume of Kubernetes has all its files again below `..data` and the like.
-        (!name.starts_with("..")).then_some(Certificate { cert, key })
-    };
-    paths
-        .flatten()
-        .filter_map(pair_of)
-        .take(MAX_FOUND)
-        .collect()
+    let mut pairs = Vec::from_iter(pattern.walk().filter_map(|found| match found {
+        Found::Pair(pair) if !is_absent(&pair.cert) => Some(pair),
+        _ => None,
+    }));
+    pairs.sort();
+    pairs.truncate(MAX_FOUND);
+    pairs
 }
 
 #[cfg(test)]

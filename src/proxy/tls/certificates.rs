@@ -10,7 +10,8 @@ use parking_lot::Mutex;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
-use crate::tls::certificate_files::{CertificateFileError, Content, star};
+use crate::tls::certificate_files::{CertificateFileError, Content};
+use crate::tls::certificate_pattern::Pattern;
 use crate::tls::certificate_set::{CertificateSet, date};
 use crate::tls::watch::{CertificateInUse, Impact};
 use homing_core::Wall;
@@ -133,7 +134,10 @@ impl Certificates {
     pub fn renew(&self, mut contents: Vec<Content>) {
         let mut defaults = self.defaults.lock();
         // Only a pattern leaves the default open.
-        let pattern = self.pairs.first().filter(|it| star(&it.cert).is_some());
+        let pattern = self
+            .pairs
+            .first()
+            .filter(|pair| Pattern::new(pair).is_some());
         let place = |file: &PathBuf| {
             let is_it =
                 |it: &Content| it.pair.cert == *file && pattern.is_some_and(|pair| it.is_of(pair));

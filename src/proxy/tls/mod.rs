@@ -5,6 +5,7 @@
 //! | `certificates` | renewals |
 //! | `certificate_set` | the choice for a client |
 //! | `certificate_files` | the files |
+//! | `certificate_pattern` | paths with `*`, and the search for their files |
 //! | `own_certificate` | that of a proxy whose settings have none |
 //! | `client_authorities` | the CAs and CRLs of clients' certificates |
 //! | `status` | what operators see of certificates, CRLs and TLS checks |
@@ -12,6 +13,7 @@
 //! | `tickets` | the keys of session tickets |
 
 pub mod certificate_files;
+pub mod certificate_pattern;
 pub mod certificate_set;
 pub mod certificates;
 pub(crate) mod client_authorities;

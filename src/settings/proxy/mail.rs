@@ -193,10 +193,23 @@ pub(crate) fn check_certificates(document: &Document, problems: &mut Problems<'_
                 let what = format!("'{}' is not an absolute path", item.text);
                 problems.error(Some(item.at), name, what, "a path that begins with /");
             }
+            if item
+                .text
+                .split('/')
+                .any(|part| part.matches('*').count() > 1)
+            {
+                let what = format!("'{}' has more than one * in a name", item.text);
+                problems.error(
+                    Some(item.at),
+                    name,
+                    what,
+                    "at most one * between two slashes",
+                );
+            }
         }
-        if stars(cert) > 1 || stars(cert) != stars(key) {
+        if stars(key) < stars(cert) || (stars(cert) == 0 && stars(key) > 0) {
             let what = format!("'{}' and '{}' do not go together", cert.text, key.text);
-            let accepted = "one * in both, which stands for the same part of a name, or none";
+            let accepted = "a * in the key's path for each * in the certificate's, or none in both";
             problems.error(Some(key.at), keys[1].name, what, accepted);
         }
     }
