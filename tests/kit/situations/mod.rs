@@ -762,15 +762,18 @@ pub static SITUATIONS: &[Situation] = &[
         },
     ),
     fault(
-        "two real names upset the auth service",
+        "two real names upset a passdb",
         AtRisk,
-        Cause::AuthFails,
-        AllProxies,
+        Cause::LoginsFail,
+        Backend(1),
         |stage| {
             stage.users.users = 6;
             stage.users.per_minute = 18;
-            stage.users.fate = |_| None;
-            stage.add_strangers(2, |_| Some(FailedNewClient(Fault::Auth)));
+            stage.users.protocols = &["imap"];
+            stage.users.fate = |visit| match visit.backend {
+                1 => Some(FailedNewClient(Fault::BackendError)),
+                _ => Some(Served),
+            };
         },
     ),
     fault(
