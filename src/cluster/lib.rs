@@ -5,10 +5,12 @@
 //! | [`ring_io`], [`ring_tls`], [`ring_history`] | the ring thread, and what it did |
 //! | [`health`] | checks backends, and votes on them |
 //! | [`messages`] | what other threads send to the ring thread and the health thread |
+//! | `candidates` | which configured backends may join the ring by themselves |
 //! | [`dns`] | looks up the names of backends, proxies and other servers |
 //! | [`user_map`] | the homes of users, from a file or a socketmap |
 //! | [`state`] | backends and users for the next start |
 
+mod candidates;
 pub mod dns;
 pub mod health;
 pub mod messages;

@@ -134,7 +134,7 @@ impl SnapshotBuilder {
         gone: &[(BackendId, Wall)],
         now: Wall,
     ) -> Result<(), BackendError> {
-        let mut backends = Backends::new();
+        let mut backends = self.backends.blank();
         for (id, when) in gone {
             backends.note_removal(*id, (*when).min(now), now);
         }

@@ -7,6 +7,7 @@ use crate::Mono;
 use crate::members::Rejection;
 use crate::wording::Wording;
 use homing_wire::admin::topic::{REFUSES, UNAUTHENTICATED};
+use homing_wire::dns_name::DnsName;
 use homing_wire::ring::MemberId;
 
 /// A restart of another proxy, or the closing of the ring round it, is over sooner and needs no line.
@@ -53,6 +54,33 @@ impl Split {
             let names = names(of_kind.map(|(member, _)| member));
             (!names.is_empty()).then(|| format!("{names} {words}"))
         })
+    }
+
+    /// With fencing in a ring of names: the steps against unreached `voters` that are not among the `configured` proxies,
+    /// as after a smaller installation on old disks. `None`: there are no such voters.
+    ///
+    /// This is only advice, since the configuration may also be older than the voters.
+    pub fn stale_voters(
+        &self,
+        voters: &BTreeMap<MemberId, DnsName>,
+        configured: &BTreeMap<MemberId, DnsName>,
+    ) -> Option<String> {
+        let stale = voters
+            .iter()
+            .filter(|(voter, _)| self.unreached.contains(voter) && !configured.contains_key(voter));
+        let commands =
+            Vec::from_iter(stale.map(|(_, name)| format!("homing proxy remove name:{name}")));
+        if commands.is_empty() {
+            return None;
+        }
+        Some(format!(
+            "the setting proxies lacks {} of the {} voters, and logins need {}. If they are gone for good, run `{}`. \
+             If no proxy serves, start all voters first",
+            commands.len(),
+            self.proxies,
+            self.proxies / 2 + 1,
+            commands.join(" && ")
+        ))
     }
 
     fn log_line(&self) -> String {

@@ -42,11 +42,12 @@ pub struct LookupService {
 }
 
 impl LookupService {
-    /// Starts one thread for each usable CPU, or `settings.cores` of them; none unless `has_listeners` for Dovecot's processes.
+    /// Starts a thread for each of `count` cores; none unless `has_listeners` for Dovecot's processes.
     /// Nothing is listened on yet. `seed` should be random.
     pub fn start(
         config: &SharedConfig,
         snapshot: Arc<Snapshot>,
+        count: usize,
         has_listeners: bool,
         seed: u64,
     ) -> Result<LookupService, StartError> {
@@ -54,7 +55,6 @@ impl LookupService {
         check_auth_paths(&settings)?;
         let user_table = UserTable::new(snapshot, config.clone(), seed as u32)?;
         let user_table = Arc::new(user_table);
-        let count = settings.cores.unwrap_or_else(threads::usable);
         let cores = Cores::new(count.max(1), settings.client_limit as usize)?;
         let (count, cores) = match has_listeners {
             true => (cores.count(), cores),

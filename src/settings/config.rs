@@ -54,6 +54,10 @@ declare_settings! {
         accepting("address, first-last, host name, name:HOST or srv:NAME, each optionally with @tag"),
         shown_by(|config, _| named_backends::show(config));
 
+    /// A backend of the setting backends that the ring lacks is added when its health checks pass, unless an operator
+    /// has removed it. The Helm chart sets this.
+    backend_auto_add: bool = "no", Restart;
+
     /// How often host names of backends, relays, mail_auth and user_map, and named proxies, are looked up again;
     /// 0: never. A named proxy is also looked up when a connection to it fails. It does not apply to named backends.
     resolve_interval: Duration = "60 s", Live, range(0, 86_400);
@@ -472,7 +476,8 @@ declare_settings! {
     /// Unix group to become when started as root. Empty: the user's.
     group: Option<String> = "", Restart;
 
-    /// Cores that serve logins. 0: every CPU that the process may use, but no more than its CPU quota.
+    /// Cores that serve logins. 0: every CPU that the process may use, but no more than its CPU quota, and no
+    /// more than fit its memory limit.
     cores: Option<usize> = "0", Restart, range(0, 1024);
 
     /// Maximum number of connections from Dovecot's processes, over all their listeners. Each needs two file

@@ -1,4 +1,4 @@
-//! The certificates, TLS checks and configured backends that the verdict warns of.
+//! The certificates, TLS checks and differences from the configuration that the verdict warns of.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -9,13 +9,14 @@ use homing_api::verdict::{
 };
 use homing_core::availability::{CertificateDefect, CertificateWarning};
 use homing_core::ring::RingView;
-use homing_core::snapshot::Snapshot;
+use homing_core::snapshot::{BackendView, Snapshot};
 use homing_os::clock;
 use homing_proxy::certificates::CertificateStatus;
 use homing_proxy::tls::status::{CheckedService, FaultKind, TlsFault, TlsStatus};
 use homing_proxy::tls::watch::{CertificateInUse, Impact, Purpose};
 use homing_settings::mail_auth::{AuthServerAddress, MailAuth};
 use homing_settings::{Config, ConfiguredBackend};
+use homing_wire::identity::BackendId;
 
 /// Reads no file and waits for no thread.
 pub(super) fn gather(daemon: &DaemonHandles, view: Option<&RingView>) -> Watched {
@@ -38,7 +39,14 @@ pub(super) fn gather(daemon: &DaemonHandles, view: Option<&RingView>) -> Watched
     if view.is_some_and(|view| view.handshaked) {
         let reloaded = daemon.process.reloaded_backends();
         let configured = reloaded.as_deref().unwrap_or(&config.director_mail_servers);
-        watched.missing_backends = missing_backends(configured, &daemon.user_table.snapshot());
+        let snapshot = daemon.user_table.snapshot();
+        watched.missing_backends = missing_backends(configured, &snapshot);
+        watched.unlisted_backends = unlisted_backends(configured, &config, &snapshot);
+    }
+    if let Some(view) = view.filter(|_| config.director_fencing) {
+        watched.stale_voters = view
+            .split
+            .stale_voters(&view.member_names, &config.proxy_names);
     }
     watched
 }
@@ -211,6 +219,34 @@ fn missing_backends(configured: &[ConfiguredBackend], snapshot: &Snapshot) -> Ve
     });
     let arguments = BTreeSet::from_iter(missing.into_iter().map(add_arguments));
     arguments.into_iter().collect()
+}
+
+/// The backends of the ring that are not `configured`, and cannot have come from DNS. Where operators add backends by
+/// command, only those count that no command has touched: an earlier list had them.
+fn unlisted_backends(
+    configured: &[ConfiguredBackend],
+    config: &Config,
+    snapshot: &Snapshot,
+) -> Vec<BackendId> {
+    let ids = BTreeSet::from_iter(configured.iter().map(|backend| backend.id));
+    let names = BTreeSet::from_iter(
+        configured
+            .iter()
+            .filter_map(|backend| backend.name.as_deref()),
+    );
+    let is_from_dns = |backend: &BackendView| match backend.id.is_named() {
+        true => !config.backend_services.is_empty(),
+        false => backend
+            .name
+            .as_deref()
+            .is_some_and(|name| names.contains(name)),
+    };
+    let present = snapshot.backends.iter().flatten();
+    present
+        .filter(|backend| !ids.contains(&backend.id) && !is_from_dns(backend))
+        .filter(|backend| config.backend_auto_add || backend.shown.ordered.0 == 0)
+        .map(|backend| backend.id)
+        .collect()
 }
 
 fn add_arguments(backend: &ConfiguredBackend) -> String {

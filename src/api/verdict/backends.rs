@@ -33,6 +33,7 @@ pub(super) fn symptoms(tier: &TierEvidence) -> Vec<Symptom<'_>> {
     }
     found.extend(closed_tags(tier));
     found.extend(missing_backends(tier));
+    found.extend(unlisted_backends(tier));
     found
 }
 
@@ -180,6 +181,33 @@ fn closed_tags(tier: &TierEvidence) -> Option<Symptom<'_>> {
             Cause::NoBackend,
             "no backend accepts new users",
             BACKENDS,
+        )
+    })
+}
+
+/// The lists differ during a rollout, so a backend counts only if every proxy has dropped it.
+fn unlisted_backends(tier: &TierEvidence) -> Option<Symptom<'_>> {
+    if !tier.unknown.is_empty() {
+        return None;
+    }
+    let lists = tier
+        .proxies
+        .iter()
+        .map(|(_, evidence)| BTreeSet::from_iter(&evidence.watched.unlisted_backends));
+    let unlisted = Vec::from_iter(lists.reduce(|common, list| &common & &list)?);
+    let command = format!("homing backend show {}", unlisted.first()?);
+    let template = "the ring has a backend that is not configured";
+    Some(Symptom {
+        detail: format!(
+            "{}; drain and remove it, or add it to the configuration",
+            first_few(&unlisted, ", ")
+        ),
+        ..Symptom::new(
+            Place::Tier,
+            Answer::AtRisk,
+            Cause::BackendUnlisted,
+            template,
+            &command,
         )
     })
 }

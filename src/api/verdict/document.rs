@@ -95,10 +95,12 @@ causes! {
     SpoolFails: "spool_fails", "defers mail", "A proxy cannot store messages in its spool.";
     DeliveriesDeferred: "deliveries_deferred", "defers mail", "A backend defers deliveries.";
     LoginsSlow: "logins_slow", "slow logins", "Logins succeed, but take seconds.";
+    StaleVoters: "stale_voters", "stale voters", "Silent proxies that are not configured still count for the majority.";
     ProxySilent: "proxy_silent", "silent", "A proxy does not respond.";
     NoRedundancy: "no_redundancy", "no spare", "The loss of one more proxy would stop the tier.";
     CertificateExpires: "certificate_expires", "certificate expires", "A certificate expires soon.";
     BackendMissing: "backend_missing", "not in ring", "The ring lacks a configured backend.";
+    BackendUnlisted: "backend_unlisted", "not configured", "The ring has a backend that no configuration lists.";
     #[serde(other)]
     ProxyWarning: "proxy_warning", "warning", "Any other fault that a proxy reports.";
 }

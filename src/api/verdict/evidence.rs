@@ -149,6 +149,11 @@ impl ProxyEvidence {
         keep_within(&mut self.warnings, MAX_ROW_BYTES / 32, &mut room);
         keep_within(&mut self.closed_tags, MAX_ROW_BYTES / 32, &mut room);
         keep_within(&mut watched.missing_backends, MAX_ROW_BYTES / 32, &mut room);
+        keep_within(
+            &mut watched.unlisted_backends,
+            MAX_ROW_BYTES / 32,
+            &mut room,
+        );
         keep_within(&mut watched.certificates, MAX_ROW_BYTES / 8, &mut room);
         keep_within(&mut watched.tls_failures, MAX_ROW_BYTES / 4, &mut room);
         keep_within(&mut self.backends, MAX_ROW_BYTES / 3, &mut room);

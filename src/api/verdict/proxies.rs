@@ -12,6 +12,7 @@ const ALL_NEIGHBOURS: usize = 3;
 /// The faults of proxies that show without any client.
 pub(super) fn symptoms(tier: &TierEvidence) -> Vec<Symptom<'_>> {
     let mut found = Vec::from_iter(redundancy(tier));
+    found.extend(stale_voters(tier));
     for (name, evidence) in &tier.proxies {
         found.extend(standing(Place::Proxy(name), evidence, tier));
         found.extend(own_faults(Place::Proxy(name), evidence, tier.now));
@@ -146,6 +147,26 @@ fn own_faults<'a>(
         )
     });
     rejections.chain(warnings)
+}
+
+/// Voters that no answering proxy has in its configuration. A single old file says nothing.
+fn stale_voters(tier: &TierEvidence) -> Option<Symptom<'_>> {
+    let mut advice = tier
+        .proxies
+        .iter()
+        .map(|(_, evidence)| evidence.watched.stale_voters.as_ref());
+    let steps = advice.next()??;
+    let template = "voters are silent, but still count";
+    advice.all(|other| other == Some(steps)).then(|| Symptom {
+        detail: steps.clone(),
+        ..Symptom::new(
+            Place::Tier,
+            Answer::AtRisk,
+            Cause::StaleVoters,
+            template,
+            PROXIES,
+        )
+    })
 }
 
 /// Whether the loss of one more proxy would stop the tier. A site with one proxy for its clients has chosen that.

@@ -2,14 +2,16 @@
 //!
 //! | module | what it does |
 //! |---|---|
-//! | `scheduler` | runs the lookups of the next four |
+//! | `scheduler` | runs the lookups of the next five |
 //! | `host_names` | host names of which each address is a backend |
 //! | `named_backends` | backends that keep their identity at a new address, and SRV sets |
+//! | `candidate_names` | named backends that wait to join the ring |
 //! | `member_names` | named proxies |
 //! | `named_servers` | the auth server, the socketmap and relays |
 //! | `ring_question` | asks the ring thread without waiting for it |
 //! | `resolver_files` | saves the search domains and addresses of host names for the next start |
 
+mod candidate_names;
 mod host_names;
 mod member_names;
 mod named_backends;
@@ -25,6 +27,7 @@ use crossbeam::channel::{Sender, never, unbounded};
 pub use member_names::{MemberNames, read_saved};
 
 use crate::messages::ring::Message;
+use candidate_names::CandidateWatcher;
 use homing_core::host_names::HostNames;
 use homing_os::mailbox::Mailbox;
 use homing_settings::network::Network;
@@ -61,6 +64,11 @@ impl Dns {
             && let Err(error) = scheduler.add(watcher, reloaded)
         {
             tracing::error!("host names are not looked up again: no thread: {error}");
+        }
+        if let Some(watcher) = CandidateWatcher::new(&user_table)
+            && let Err(error) = scheduler.add(watcher, never())
+        {
+            tracing::error!("new named backends are not looked up: no thread: {error}");
         }
         let files = ResolverFile::all(&user_table.config().current());
         let mut dns = Dns {

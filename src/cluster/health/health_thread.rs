@@ -11,6 +11,7 @@ use crossbeam::channel::bounded;
 use parking_lot::Mutex;
 
 use super::Worker;
+use super::auto_add::AutoAdd;
 use super::links::Links;
 use super::probe::without_errno;
 use super::returns::PendingReturns;
@@ -168,6 +169,7 @@ impl Worker {
             links: Links::default(),
             probing: BTreeMap::new(),
             shown_certificates: ShownCertificates::default(),
+            auto_add: AutoAdd::default(),
             last_token: 0,
             ring_view: None,
             ring_view_at: now,
@@ -252,14 +254,19 @@ impl Worker {
         Ok(())
     }
 
-    /// There is nothing to check, nobody to tell, and no backend that health has taken down before.
+    /// There is nothing to check or to add, nobody to tell, and no backend that health has taken down before.
     fn is_idle(&self) -> bool {
-        self.checks.is_empty() && self.setup.port.is_none() && !self.health.has_taken_down()
+        self.checks.is_empty()
+            && !self.config.backend_auto_add
+            && self.setup.port.is_none()
+            && !self.health.has_taken_down()
     }
 
     fn handle_event(&mut self, token: u32, event: Event) {
         if self.probing.contains_key(&token) {
             self.probe_goes_on(token, event);
+        } else if self.auto_add.owns(token) {
+            self.auto_add.handle(token, event, &mut *self.io, self.now);
         } else if self.links.incoming.contains_key(&token) {
             self.incoming_goes_on(token, &event);
         } else {
@@ -334,6 +341,7 @@ impl Worker {
     fn apply_checks(&mut self, checks: Vec<HealthCheck>) {
         if checks != self.checks {
             // Their numbers may mean others.
+            self.auto_add.reset(&mut *self.io);
             self.shown_certificates.clear(&self.setup.mail.tls.watch);
             for (_, probing) in std::mem::take(&mut self.probing) {
                 self.io.close(probing.running.upstream.sock);
@@ -372,6 +380,7 @@ impl Worker {
         self.unfenced_users
             .refresh(unfenced, &self.setup.user_table, now);
         self.begin_probes();
+        self.add_configured_backends();
         self.tend_links();
         let news = self.health.news();
         if self.next_beat <= now || news != self.last_news {

@@ -3,6 +3,7 @@
 //!
 //! | module | what it does |
 //! |---|---|
+//! | `auto_add` | probes and adds the configured backends that the ring lacks |
 //! | `fence_command` | runs the fence command |
 //! | `links` | connections between Homing proxies |
 //! | `probe` | one probe of a backend |
@@ -19,6 +20,7 @@
 //! Its commands go to the ring thread like those of an operator, with tickets of their own. The ring thread reports
 //! every `up` and `down` of others, and health leaves those backends alone.
 
+mod auto_add;
 mod fence_command;
 pub mod health_thread;
 mod links;
@@ -34,6 +36,7 @@ use std::sync::Arc;
 
 use crossbeam::channel::Receiver;
 
+use auto_add::AutoAdd;
 use homing_core::Mono;
 use homing_core::health::Health;
 use homing_core::log_limit::LogLimit;
@@ -71,6 +74,7 @@ struct Worker {
     /// The probes under way, by the owners of their sockets.
     probing: BTreeMap<u32, Probing>,
     shown_certificates: ShownCertificates,
+    auto_add: AutoAdd,
     last_token: u32,
     /// How the ring is, and when it said so.
     pub ring_view: Option<RingView>,

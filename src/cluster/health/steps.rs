@@ -5,6 +5,7 @@ use crate::messages::ring;
 use homing_core::health::Step;
 use homing_core::ring::{Level, Request, Ticket, TierCommand};
 use homing_core::{Wall, say};
+use homing_wire::words::first_few;
 
 impl Worker {
     /// Carries out a step. Waits for nothing: results arrive as messages, or show in the list of backends.
@@ -63,6 +64,12 @@ fn in_words(request: &Request) -> String {
             backend: Some(backend),
             ..
         } => format!("flush {backend}"),
+        Request::Command(
+            TierCommand::SetBackend { backend, .. } | TierCommand::AddNamed { backend, .. },
+        ) => format!("add {backend}"),
+        Request::Command(TierCommand::Discover { names, .. }) => {
+            format!("add {}", first_few(names, " "))
+        }
         other => format!("{other:?}"),
     }
 }

@@ -20,11 +20,25 @@ impl<M: Machine> RingIo<M> {
         }
         self.splits.next_look = now.after(Mono::SECOND);
         match self.splits.watch.look(self.machine.ring().split(), now) {
-            Some(SplitNews::Split(line)) => tracing::warn!("{line}"),
+            Some(SplitNews::Split(line)) => {
+                tracing::warn!("{line}");
+                if let Some(steps) = self.stale_voters() {
+                    tracing::warn!("fencing: voters are silent, but still count: {steps}");
+                }
+            }
             Some(SplitNews::Whole) => {
                 tracing::info!("the split of the ring is over: all proxies are reached");
             }
             None => {}
         }
+    }
+
+    fn stale_voters(&self) -> Option<String> {
+        let config = self.user_table.as_ref()?.config().current();
+        let ring = self.machine.ring();
+        let steps = ring
+            .split()
+            .stale_voters(&ring.member_names(), &config.proxy_names);
+        steps.filter(|_| config.director_fencing)
     }
 }

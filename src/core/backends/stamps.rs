@@ -3,7 +3,7 @@
 //! Every backend knows when it was last ordered to be as it is, and every removed one is remembered for a
 //! while. So proxies that all start from files agree on the last command, no matter who has the older file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Backends, HostLine};
 use crate::Wall;
@@ -31,27 +31,32 @@ pub enum NewerSide {
 
 /// Backends that were removed, and when.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Gone(BTreeMap<BackendId, Wall>);
+pub(super) struct Gone {
+    times: BTreeMap<BackendId, Wall>,
+    /// The addresses whose removals last as those of names do.
+    lasting: BTreeSet<BackendId>,
+}
 
 impl Gone {
     fn note_removal(&mut self, backend: BackendId, when: Wall, now: Wall) {
-        let known = self.0.entry(backend).or_insert(when);
+        let known = self.times.entry(backend).or_insert(when);
         *known = when.max(*known);
-        self.0
-            .retain(|backend, when| backend.is_named() || when.0 + GONE_SECS > now.0);
-        while self.0.len() > MAX_GONE
+        let lasts = |backend: &BackendId| backend.is_named() || self.lasting.contains(backend);
+        self.times
+            .retain(|backend, when| lasts(backend) || when.0 + GONE_SECS > now.0);
+        while self.times.len() > MAX_GONE
             && let Some(oldest) = self
-                .0
+                .times
                 .iter()
-                .min_by_key(|(backend, when)| (backend.is_named(), **when))
+                .min_by_key(|(backend, when)| (lasts(backend), **when))
         {
             let oldest = *oldest.0;
-            self.0.remove(&oldest);
+            self.times.remove(&oldest);
         }
     }
 
     pub(super) fn take(&mut self, backend: BackendId) -> Option<Wall> {
-        self.0.remove(&backend)
+        self.times.remove(&backend)
     }
 }
 
@@ -110,14 +115,29 @@ impl Backends {
         self.gone.note_removal(backend, when, now);
     }
 
+    /// Lets no removal of these backends expire, because `backend_auto_add` would then take them for new ones.
+    pub fn keep_removals_of(&mut self, backends: BTreeSet<BackendId>) {
+        self.gone.lasting = backends;
+    }
+
+    /// A list without backends and removals, in which the same removals last.
+    pub(crate) fn blank(&self) -> Backends {
+        let mut blank = Backends::new();
+        blank.keep_removals_of(self.gone.lasting.clone());
+        blank
+    }
+
     /// When a backend was removed that is not in the list.
     pub fn gone_since(&self, backend: BackendId) -> Option<Wall> {
-        self.gone.0.get(&backend).copied()
+        self.gone.times.get(&backend).copied()
     }
 
     /// Removed backends, and when that was ordered.
     pub fn gone(&self) -> impl Iterator<Item = (BackendId, Wall)> {
-        self.gone.0.iter().map(|(backend, when)| (*backend, *when))
+        self.gone
+            .times
+            .iter()
+            .map(|(backend, when)| (*backend, *when))
     }
 
     /// Whether a line brings back a named backend that was removed, although no command has added it. Its proxy has

@@ -7,6 +7,7 @@
 //! | module | what it is about |
 //! |---|---|
 //! | [`check`] | one check of one backend: rise, fall, when it is made again |
+//! | [`candidates`] | the checks of a backend that waits to join the ring |
 //! | [`votes`] | what the other proxies say |
 //! | [`marks`] | who has set a backend's state, and its weight |
 //! | `decide`, `decision` | what is ordered, and its words |
@@ -34,6 +35,7 @@ use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
 pub mod already_sent;
+pub mod candidates;
 pub mod check;
 mod common_failures;
 mod decide;
@@ -78,6 +80,15 @@ pub struct Plan {
     pub backends: BTreeSet<BackendId>,
     /// Whether the check has a part in votes. Otherwise it is only logged and shown.
     pub failover: bool,
+}
+
+impl Plan {
+    /// Whether the check applies to a backend with this tag.
+    fn covers(&self, backend: BackendId, tag: &[u8]) -> bool {
+        self.tag.as_deref().is_none_or(|own| own == tag)
+            && !self.except_tags.contains(tag)
+            && (self.backends.is_empty() || self.backends.contains(&backend))
+    }
 }
 
 /// What the settings say.
@@ -290,9 +301,7 @@ impl Health {
         (!backend.is_dormant
             || backend.role == Some(PairRole::Standby)
             || !plan.backends.is_empty())
-            && plan.tag.as_ref().is_none_or(|tag| *tag == backend.tag)
-            && !plan.except_tags.contains(&backend.tag)
-            && (plan.backends.is_empty() || plan.backends.contains(&id))
+            && plan.covers(id, &backend.tag)
     }
 
     /// Probes that must be made now, `most` at most. `random` gives any numbers.

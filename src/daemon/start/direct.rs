@@ -24,6 +24,7 @@ use homing_dovecot::sessions;
 use homing_os::{privileges, random, sandbox};
 use homing_proxy::MailProxy;
 use homing_proxy::config::{ProxyFiles, ServiceBuilder};
+use homing_proxy::session_limit::ProcessLimits;
 use homing_settings::network::SystemNetwork;
 use homing_settings::{
     self as settings, Clients, Config, ListenAddress, ListenerKind, SharedConfig, Sockets, table,
@@ -208,6 +209,7 @@ fn start_tier(
     let lookups = LookupService::start(
         config,
         Arc::clone(ring.snapshot()),
+        ProcessLimits::own().cores(settings),
         serves_dovecot,
         random::seed(),
     )

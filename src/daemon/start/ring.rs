@@ -57,6 +57,15 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
         wall: clock::wall(),
     };
     let mut proxy = proxy(settings)?;
+    if settings.backend_auto_add {
+        let configured = settings
+            .director_mail_servers
+            .iter()
+            .map(|server| server.id);
+        proxy
+            .change_backends()
+            .keep_removals_of(configured.collect());
+    }
     *proxy.change_records() = before.records;
     *proxy.change_home_records() = before.home_records;
     let mut proxy = proxy.with_standbys(standbys(settings));

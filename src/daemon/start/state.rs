@@ -210,12 +210,18 @@ pub(super) fn differences(
     for server in servers {
         let ip = server.id;
         match saved.iter().find(|backend| backend.id == server.id) {
+            None if removed.iter().any(|(backend, _)| *backend == ip) => lines.push(format!(
+                "{ip} had been removed (to add it: homing backend add {ip})"
+            )),
+            None if settings.backend_auto_add => {
+                lines.push(format!("{ip} is new, and joins when its checks pass"));
+            }
             None => {
-                if removed.iter().all(|(ip, _)| *ip != server.id) {
-                    gone.push((server.id, Wall(0)));
-                }
+                // The saved list also wins against a proxy that begins with its settings.
+                gone.push((ip, Wall(0)));
+                let prefix = if ip.is_named() { "name:" } else { "" };
                 lines.push(format!(
-                    "{ip} had been removed (to add it: homing backend add {ip})"
+                    "{ip} is new to the saved list, which wins (to add it: homing backend add {prefix}{ip})"
                 ));
             }
             Some(it) if it.tag != server.tag.as_bytes() => {

@@ -8,7 +8,7 @@ use nix::unistd::{SysconfVar, sysconf};
 
 use homing_os::threads;
 use homing_settings::Config;
-use homing_settings::mail::serves_only_mail;
+use homing_settings::mail::{serves_mail, serves_only_mail};
 
 /// Descriptors in addition to those of connections: listeners, rings and event descriptors of
 /// executors (about ten for each core), ring and admin connections, files.
@@ -97,7 +97,7 @@ pub struct TooManyCores {
     needed: u64,
     cap: u64,
     /// The number of cores that leaves half of the cap.
-    fitting: u64,
+    fitting: usize,
 }
 
 impl ProcessLimits {
@@ -112,9 +112,25 @@ impl ProcessLimits {
         }
     }
 
+    /// The number of serving cores: the setting, or by default one for each CPU, as far as a memory cap has room for
+    /// their mail threads.
+    pub fn cores(&self, settings: &Config) -> usize {
+        match settings.cores {
+            Some(cores) => cores,
+            None if serves_mail(settings) => self.cpus.min(self.fitting_cores()),
+            None => self.cpus,
+        }
+    }
+
+    /// The number of cores that leaves half of the cap to clients.
+    fn fitting_cores(&self) -> usize {
+        let further = (self.memory_cap / 2).saturating_sub(BASE_MEMORY) / CORE_MEMORY;
+        usize::try_from(BASE_CORES + further).unwrap_or(usize::MAX)
+    }
+
     /// Bytes of a cap that the serving cores take in addition to the program itself.
     pub(crate) fn memory_of_cores(&self, settings: &Config) -> u64 {
-        let cores = settings.cores.unwrap_or(self.cpus) as u64;
+        let cores = self.cores(settings) as u64;
         cores.saturating_sub(BASE_CORES) * CORE_MEMORY
     }
 
@@ -128,10 +144,10 @@ impl ProcessLimits {
             return Ok(());
         }
         Err(TooManyCores {
-            cores: settings.cores.unwrap_or(self.cpus),
+            cores: self.cores(settings),
             needed: of_cores + BASE_MEMORY,
             cap: self.memory_cap,
-            fitting: BASE_CORES + (self.memory_cap / 2).saturating_sub(BASE_MEMORY) / CORE_MEMORY,
+            fitting: self.fitting_cores(),
         })
     }
 }
@@ -272,11 +288,11 @@ mod tests {
             };
             limits.check_cores(&settings).map_err(|it| it.to_string())
         };
-        let remedy = check(None, 57).unwrap_err();
+        let remedy = check(Some(16), 57).unwrap_err();
         let expected = "16 serving cores need 58 MiB of memory, and the cap is 57 MiB: set cores = 6, or raise MemoryMax=";
         assert!(remedy.starts_with(expected), "{remedy}");
         assert_eq!(check(Some(6), 57), Ok(()));
-        assert_eq!(check(None, 58), Ok(()));
+        assert_eq!(check(Some(16), 58), Ok(()));
         assert_eq!(check(Some(2), 8), Ok(()));
     }
 

@@ -14,6 +14,7 @@ pub(super) static TOPICS: [Topic; 16] = [
         heading: "Backends",
         settings: &[
             key::director_mail_servers,
+            key::backend_auto_add,
             key::resolve_interval,
             key::backend_port,
             key::lmtp_backend_port,

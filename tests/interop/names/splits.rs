@@ -218,6 +218,14 @@ fn only_a_command_at_the_majority_changes_the_voters() {
     assert!(has_metric(&second, "homing_ring_directors 4"));
     wait_for_ring(&[&second, &third, &fourth]);
     assert!(log_in(&second, "ann").is_some());
+
+    // The list of the last proxy lacks only the fourth of the silent voters.
+    [third, fourth].into_iter().for_each(stop);
+    let steps = format!("run `homing proxy remove name:{}`", name(4));
+    second.wait_log(&steps);
+    wait_until("the status has the steps", || {
+        get(&second, "/api/v1/verdict").contains(&steps)
+    });
 }
 
 #[test]

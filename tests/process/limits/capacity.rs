@@ -4,6 +4,7 @@ use std::process::Command;
 
 use crate::process::limits::silent_clients::start_small;
 use crate::process::rig::stage::{Ground, http, lone, order};
+use homing::proxy::session_limit::ProcessLimits;
 use homing_kit::imap_backend::{Backend, OFFER};
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::homing::{PROGRAM, run};
@@ -41,6 +42,28 @@ fn cores_that_exceed_a_memory_cap_fail_the_check_and_the_start() {
         let (status, out, error) = run(command, &site.path(""));
         let remedy = "64 serving cores need 202 MiB of memory, and the cap is 128 MiB: set cores = 18, or raise MemoryMax=";
         assert!(status != 0 && error.contains(remedy), "{out}{error}");
+    }
+}
+
+#[test]
+fn the_default_number_of_cores_fits_a_memory_cap() {
+    let site = lone(ground().site).set("cores", "0");
+    site.write();
+    let settings = homing::settings::load(&site.config()).unwrap().settings;
+    for (memory_cap, cores) in [
+        (16 << 20, 2),
+        (128 << 20, 18),
+        (512 << 20, 48),
+        (u64::MAX, 48),
+    ] {
+        let limits = ProcessLimits {
+            descriptors: u64::MAX,
+            machine_memory: 256 << 30,
+            memory_cap,
+            cpus: 48,
+        };
+        assert_eq!(limits.cores(&settings), cores);
+        assert_eq!(limits.check_cores(&settings), Ok(()));
     }
 }
 

@@ -1,5 +1,6 @@
 //! Proxies that share their state.
 
+pub mod backend_list;
 pub mod fencing_steps;
 pub mod leave;
 pub mod peer;

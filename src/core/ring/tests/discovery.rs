@@ -101,3 +101,15 @@ fn the_removal_of_a_name_outlasts_those_of_addresses() {
     }
     assert_eq!(backends.gone_since(target()), Some(Wall(1)));
 }
+
+#[test]
+fn the_removal_of_a_configured_address_does_not_expire() {
+    let [configured, other] = [1, 2].map(|host: u8| [10, 0, 0, host].into());
+    let mut backends = Backends::new();
+    backends.keep_removals_of([configured].into());
+    let mut recalled = backends.blank();
+    for backend in [configured, other] {
+        recalled.note_removal(backend, Wall(1), Wall(2 * GONE_SECS));
+    }
+    assert_eq!(Vec::from_iter(recalled.gone()), [(configured, Wall(1))]);
+}
