@@ -19,6 +19,7 @@
 //! | `input`, `text` | what has come and is not understood yet; text that others send |
 //! | [`outbound`] | the checked type and the line writer for all that goes to a backend or an auth service |
 //! | [`origin`] | where a login comes from |
+//! | [`client_id`] | how an IMAP client names its program |
 //! | `forwarded` | what another proxy in front says of its client |
 //! | [`check`] | who checks the password, if not the backend |
 //! | [`dovecot`] | a client of Dovecot's auth |
@@ -47,6 +48,7 @@ pub mod back;
 pub mod backend_dialogue;
 pub mod capability_probe;
 pub mod check;
+pub mod client_id;
 mod denial;
 pub mod dialogue;
 pub mod doveadm;

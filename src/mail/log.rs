@@ -7,6 +7,7 @@ use std::time::Duration;
 use homing_wire::home::HomeFailure;
 use homing_wire::identity::BackendService;
 
+use super::client_id::ClientId;
 use super::origin::Origin;
 use super::sasl::{Credentials, Mechanism};
 pub use super::text::shown;
@@ -368,6 +369,37 @@ impl fmt::Display for Who<'_> {
         let mut text = String::with_capacity(USUAL);
         self.push_to(&mut text);
         f.write_str(&text)
+    }
+}
+
+/// The fields of `login_log_client`, behind those of [`Who`]: `tls=TLSv1.3, client=<Thunderbird 128.3>`.
+///
+/// The line of a failed login must not have them, since fail2ban's filter expects the session at its end.
+#[derive(Clone, Debug)]
+pub struct ClientDetails {
+    tls_version: &'static str,
+    /// `None`: the client has not named its program.
+    pub id: Option<ClientId>,
+}
+
+impl ClientDetails {
+    pub(crate) fn new(origin: &Origin, id: Option<ClientId>) -> ClientDetails {
+        let tls_version = match origin.suite {
+            _ if !origin.tls => "none",
+            Some(suite) => suite.protocol,
+            None => "unknown",
+        };
+        ClientDetails { tls_version, id }
+    }
+}
+
+impl fmt::Display for ClientDetails {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "tls={}", self.tls_version)?;
+        match &self.id {
+            Some(id) => write!(f, ", client=<{id}>"),
+            None => Ok(()),
+        }
     }
 }
 

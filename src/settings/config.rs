@@ -19,6 +19,7 @@ use std::time::Duration;
 use ipnet::IpNet;
 
 use super::grammar::kinds::Kind;
+use super::proxy::greeting::Greeting;
 use super::proxy::mail_auth::MailAuth;
 use super::schema::table::{Reload, Spec, declare_settings};
 use super::schema::value::{ProtocolPorts, SettingType};
@@ -239,6 +240,10 @@ declare_settings! {
     /// Whether Auth-Server and Auth-Port in the auth server's responses are ignored, so that Homing places every user.
     mail_auth_ignore_server: bool = "no", Live;
 
+    /// Whether bytes outside ASCII are percent-encoded in Auth-User and Auth-Pass, as Mailu expects. no: the auth server
+    /// gets them unchanged, as from nginx.
+    mail_auth_escape_utf8: bool = "no", Live;
+
     /// Whether clients are offered XOAUTH2 and OAUTHBEARER with an auth server. It gets the token in Auth-Pass, as from
     /// freenginx.
     mail_auth_oauth2: bool = "no", Live;
@@ -311,6 +316,9 @@ declare_settings! {
 
     /// The host name that submission and LMTP listeners announce to clients and backends. Empty: that of the machine.
     hostname: String = "", Restart;
+
+    /// The text in the greetings of IMAP, POP3, ManageSieve, submission and LMTP.
+    login_greeting: Greeting = "Homing ready.", Live;
 
     /// Connections of the proxy to backends begin with a PROXY header of version 2, which names the client:
     /// for backends that learn it in no other way, as Stalwart's. Every backend must expect it (Dovecot: haproxy =
@@ -499,4 +507,8 @@ declare_settings! {
     /// The log format: text, JSON, or fields for systemd's journal; auto is the journal under systemd and
     /// text elsewhere. A service of Dovecot's master always logs through Dovecot.
     log_format: LogFormat = "auto", Restart;
+
+    /// Whether the log line of a successful login also has the client's TLS version, and the program that it names by
+    /// IMAP's ID. The lines of failed logins, which fail2ban reads, do not change.
+    login_log_client: bool = "no", Live;
 }

@@ -57,6 +57,7 @@ pub use loading::resolve::Sockets;
 pub use loading::salvage::admin_address;
 pub use loading::unknown::suggestion;
 pub use loading::variables::{expand_variables, expands_variables};
+pub use proxy::greeting::Greeting;
 pub use proxy::tls_policy::{CertificateDemand, MinProtocol, SslOptions, TlsList, UsernameField};
 pub use schema::reference::{manual_page, reference};
 pub use shared::{ConfigCache, SharedConfig};

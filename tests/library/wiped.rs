@@ -156,6 +156,7 @@ fn nothing_secret_is_left_in_freed_memory() {
             host: "localhost",
             path: "/",
             headers: b"",
+            escapes_utf8: false,
         };
         let asked = nginx::request(server, &about(), &credentials(), 1);
         assert!(asked.is_ok());
@@ -243,6 +244,7 @@ fn through_a_session() {
         offer: Arc::new(Offer {
             host: "proxy.example.org".to_owned(),
             greeting: "ready".to_owned(),
+            keeps_client_id: false,
             mechanisms: Vec::new(),
             unlisted: UnlistedMechanism::Unsupported,
             passwords: true,

@@ -4,6 +4,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use super::Welcome;
+use crate::client_id::ClientId;
 use crate::denial::unbound;
 use crate::features::Features;
 use crate::forwarded::{Forwarded, Heard, hear_id, hear_xclient, ttl_of_id};
@@ -29,6 +30,8 @@ pub struct Offer {
     pub host: String,
     /// Words of the greeting.
     pub greeting: String,
+    /// Whether the name in an `ID` command is kept for the log.
+    pub keeps_client_id: bool,
     /// Mechanisms in addition to `PLAIN` and `LOGIN`: those that all backends in service offer, or the auth service.
     /// [`Mechanism::APOP`] is for the thread that greets: it gets a timestamp from the auth service.
     pub mechanisms: Vec<Mechanism>,
@@ -146,6 +149,8 @@ pub(crate) struct ClientContext {
     pub forwarded: Option<Forwarded>,
     /// How many proxies may come from here on, this one among them, as a client says that may say nothing else.
     pub ttl: Option<u8>,
+    /// The first name from `ID`, with [`Offer::keeps_client_id`].
+    pub client_id: Option<ClientId>,
     /// A login that waits for the client's next message.
     pub exchange: Option<Exchange>,
     /// Logins that wanted to tell a password where others can listen.
@@ -175,6 +180,7 @@ impl ClientContext {
             timestamp,
             forwarded: None,
             ttl: None,
+            client_id: None,
             exchange: None,
             exposures: 0,
             exposed_user: None,
@@ -261,6 +267,9 @@ impl ClientContext {
 
     /// Takes the list of ID: names and values in turn.
     pub fn hear_id(&mut self, list: &[Secret]) -> Heard {
+        if self.offer.keeps_client_id && self.client_id.is_none() {
+            self.client_id = ClientId::of(list);
+        }
         if self.protection.is_trusted {
             return hear_id(&mut self.forwarded, list);
         }

@@ -20,6 +20,7 @@ fn front(protocol: Protocol, is_trusted: bool) -> Front {
     let offer = Offer {
         host: "proxy.example.org".into(),
         greeting: "Dovecot ready.".into(),
+        keeps_client_id: false,
         mechanisms: Vec::new(),
         unlisted: UnlistedMechanism::Unsupported,
         passwords: true,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::client_id::ClientId;
 use super::dialogue::client::{ClientContext, ClientRequest, Dialogue, End, Offer, Protection};
 use super::dialogue::{BackendExtensions, Welcome};
 use super::forwarded::Forwarded;
@@ -52,6 +53,11 @@ impl Front {
     /// How the client has introduced itself, where the protocol has that.
     pub fn hello(&self) -> Hello {
         self.dialogue.hello(&self.talk)
+    }
+
+    /// The program that the client has named, with [`Offer::keeps_client_id`].
+    pub(crate) fn client_id(&self) -> Option<&ClientId> {
+        self.talk.client_id.as_ref()
     }
 
     /// What a proxy that may do so has said of its client.

@@ -12,6 +12,7 @@ fn offer(protocol: Protocol) -> Arc<Offer> {
     Arc::new(Offer {
         host: "proxy.example.org".into(),
         greeting: "Dovecot ready.".into(),
+        keeps_client_id: false,
         mechanisms: vec![Mechanism::XOauth2, Mechanism::OauthBearer],
         unlisted: UnlistedMechanism::Unsupported,
         passwords: true,

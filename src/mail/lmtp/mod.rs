@@ -53,6 +53,8 @@ pub(crate) static SYNTAX: BackendSyntax = BackendSyntax {
 pub struct Policy {
     /// Our own name.
     pub host: String,
+    /// `login_greeting`.
+    pub greeting: String,
     /// `lmtp_max_message_size`.
     pub max_size: u64,
     /// `lmtp_max_recipients`.

@@ -386,8 +386,10 @@ impl Lmtp {
     }
 
     fn greet(&mut self, context: &mut Context) {
-        self.replies
-            .say(format!("220 {} Homing ready.", self.policy.host), context);
+        self.replies.say(
+            format!("220 {} {}", self.policy.host, self.policy.greeting),
+            context,
+        );
     }
 
     fn hello(&mut self, name: &[u8], context: &mut Context) -> Result<(), Fault> {

@@ -15,7 +15,7 @@ use super::log::{Cause, unproven};
 use super::origin::{ClientCertificate, Suite};
 use super::outbound::{LineEnd, UnsafeLine, write_line};
 use super::sasl::{Credentials, Mechanism, Proof, decode, encode};
-use super::text::clean;
+use super::text::{begins, clean};
 use super::{Protocol, Refusal, Secret, denial};
 
 /// Longest head of an answer.
@@ -80,6 +80,8 @@ pub struct Server<'s> {
     pub path: &'s str,
     /// Further headers, from [`headers`].
     pub headers: &'s [u8],
+    /// `mail_auth_escape_utf8`.
+    pub escapes_utf8: bool,
 }
 
 /// Why an auth server is not asked.
@@ -118,8 +120,11 @@ pub fn request(
     };
     header("Host", server.host.as_bytes())?;
     header("Auth-Method", method.as_bytes())?;
-    header("Auth-User", &escaped(&credentials.user))?;
-    header("Auth-Pass", &escaped(password))?;
+    header(
+        "Auth-User",
+        &escaped(&credentials.user, server.escapes_utf8),
+    )?;
+    header("Auth-Pass", &escaped(password, server.escapes_utf8))?;
     let protocol = match about.protocol {
         Protocol::Submission => "smtp",
         other => other.service(),
@@ -128,6 +133,14 @@ pub fn request(
     header("Auth-Login-Attempt", attempt.to_string().as_bytes())?;
     let client = origin.client.ip().to_canonical();
     header("Client-IP", client.to_string().as_bytes())?;
+    // nginx has no such header of its own, so a site may have configured one.
+    let mut configured = server.headers.split(|&byte| byte == b'\n');
+    if !configured.any(|line| begins(line, "Client-Port:")) {
+        header(
+            "Client-Port",
+            itoa::Buffer::new().format(origin.client.port()).as_bytes(),
+        )?;
+    }
     if about.protocol == Protocol::Submission {
         header("Client-Host", b"[UNAVAILABLE]")?;
         if !origin.hello.client.is_empty() {
@@ -172,12 +185,12 @@ fn secret_of(credentials: &Credentials) -> Option<&[u8]> {
 }
 
 /// Escapes text as nginx writes names and passwords: a percent sign and two digits for blanks, percent signs and
-/// control characters.
-fn escaped(text: &[u8]) -> Secret {
+/// control characters. `escapes_utf8` adds all bytes outside ASCII.
+fn escaped(text: &[u8], escapes_utf8: bool) -> Secret {
     const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
     let mut out = Secret::new(Vec::with_capacity(3 * text.len()));
     for &byte in text {
-        if byte <= b' ' || byte == b'%' {
+        if byte <= b' ' || byte == b'%' || escapes_utf8 && !byte.is_ascii() {
             let (high, low) = (usize::from(byte >> 4), usize::from(byte & 15));
             out.extend_from_slice(&[b'%', DIGITS[high], DIGITS[low]]);
         } else {
@@ -284,7 +297,7 @@ impl Said<'_> {
         };
         let user = self
             .user
-            .filter(|user| !user.is_empty())
+            .filter(|user| !user.is_empty() && !is_latin1_of(user, &asked.user))
             .unwrap_or(&asked.user);
         let pass = self.pass.filter(|pass| !pass.is_empty());
         let pass = pass.or(secret_of(asked)).unwrap_or_default();
@@ -360,6 +373,12 @@ impl Said<'_> {
             last,
         }
     }
+}
+
+/// Whether `echo` is the UTF-8 `name` in Latin-1, in which Python's servers write headers. No backend knows that form.
+fn is_latin1_of(echo: &[u8], name: &[u8]) -> bool {
+    let characters = echo.iter().copied().map(char::from);
+    echo.len() < name.len() && str::from_utf8(name).is_ok_and(|name| name.chars().eq(characters))
 }
 
 fn seconds(text: &[u8]) -> Option<Duration> {

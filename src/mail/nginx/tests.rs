@@ -43,11 +43,12 @@ fn a_server_is_asked_as_nginx_asks() {
         host: "auth.example.org",
         path: "/mail?x=1",
         headers: &headers(b"X-Auth-Key:  a b \n\nX-From: homing").unwrap(),
+        escapes_utf8: false,
     };
     let request = request(server, &about, &credentials(), 2).unwrap();
     let expected = "GET /mail?x=1 HTTP/1.0\r\nHost: auth.example.org\r\nAuth-Method: plain\r\n\
                     Auth-User: ann%20smith\r\nAuth-Pass: s%25\u{fc}%09+\r\nAuth-Protocol: pop3\r\n\
-                    Auth-Login-Attempt: 2\r\nClient-IP: 192.0.2.7\r\n\
+                    Auth-Login-Attempt: 2\r\nClient-IP: 192.0.2.7\r\nClient-Port: 51322\r\n\
                     Auth-SSL: on\r\nAuth-SSL-Protocol: TLSv1.3\r\n\
                     Auth-SSL-Cipher: TLS_AES_128_GCM_SHA256\r\nX-Auth-Key: a b\r\nX-From: homing\r\n\r\n";
     assert_eq!(String::from_utf8(request.to_vec()).unwrap(), expected);
@@ -66,6 +67,22 @@ fn a_server_is_asked_as_nginx_asks() {
     let balanced = "\r\nProxy-Protocol-Addr: 2001:db8::9\r\nProxy-Protocol-Port: 4711\r\n\
                     Proxy-Protocol-Server-Addr: 2001:db8::1\r\nProxy-Protocol-Server-Port: 587\r\n";
     assert!(text.contains(balanced), "{text}");
+}
+
+#[test]
+fn a_configured_client_port_is_the_only_one() {
+    let about = About {
+        protocol: Protocol::Imap,
+        origin: Arc::new(Origin::sample()),
+    };
+    let server = Server {
+        host: "auth",
+        path: "/",
+        headers: b"A: 1\r\nclient-port: 0\r\n",
+        escapes_utf8: false,
+    };
+    let request = request(server, &about, &credentials(), 1).unwrap();
+    assert!(request.ends_with(b"Client-IP: 192.0.2.7\r\nA: 1\r\nclient-port: 0\r\n\r\n"));
 }
 
 #[test]

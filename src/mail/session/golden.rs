@@ -57,6 +57,7 @@ impl<'a> Replay<'a> {
             offer: Arc::new(Offer {
                 host: "proxy.example.org".into(),
                 greeting: "Dovecot ready.".into(),
+                keeps_client_id: false,
                 mechanisms: vec![Mechanism::XOauth2, Mechanism::OauthBearer],
                 unlisted: UnlistedMechanism::Unsupported,
                 passwords: true,

@@ -19,7 +19,7 @@ use super::dialogue::backend::StartTls;
 use super::dialogue::client::{ClientRequest, End, MAX_COMMAND, Offer, Protection};
 use super::front::Front;
 use super::log::BackendFailureKind::{self, Connection, Placement};
-use super::log::{Cause, Ended, Event, unproven};
+use super::log::{Cause, ClientDetails, Ended, Event, unproven};
 use super::name::Rules;
 use super::origin::{Origin, Suite};
 use super::sasl::Credentials;
@@ -438,6 +438,11 @@ impl Session {
     /// Where the connection comes from.
     pub fn origin(&self) -> &Origin {
         &self.origin
+    }
+
+    /// What is known of the client's program so far.
+    pub fn client_details(&self) -> ClientDetails {
+        ClientDetails::new(&self.origin, self.front.client_id().cloned())
     }
 
     /// The backend that the user is logged in to, or was last tried at.

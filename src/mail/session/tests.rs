@@ -46,6 +46,7 @@ fn session_with(protocol: Protocol, mechanisms: Vec<Mechanism>, is_trusted: bool
         offer: Arc::new(Offer {
             host: "proxy.example.org".into(),
             greeting: "Homing ready.".into(),
+            keeps_client_id: false,
             mechanisms,
             unlisted: UnlistedMechanism::Unsupported,
             passwords: true,

@@ -522,7 +522,8 @@ impl ServiceBuilder {
                 protocol,
                 offer: Arc::new(Offer {
                     host: self.host.clone(),
-                    greeting: "Homing ready.".to_owned(),
+                    greeting: self.config.login_greeting.as_str().to_owned(),
+                    keeps_client_id: self.config.login_log_client,
                     mechanisms,
                     unlisted,
                     passwords,

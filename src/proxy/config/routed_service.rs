@@ -67,6 +67,7 @@ impl RoutedService {
             doveadm: Arc::clone(&builder.doveadm),
             lmtp: Arc::new(lmtp::Policy {
                 host: builder.host.clone(),
+                greeting: config.login_greeting.as_str().to_owned(),
                 max_size: config.lmtp_max_message_size,
                 max_recipients: config.lmtp_max_recipients,
                 backend_timeout: match config.has_lmtp_backend_timeout {

@@ -17,7 +17,7 @@ use super::handshake::{Handshake, HandshakeFailure};
 use super::password::Resumed;
 use super::state::{Login, LoginEnd};
 use crate::metrics::counts::TurnedAway;
-use crate::relay::AcceptedLogin;
+use crate::relay::{AcceptedLogin, IdWatch};
 use crate::sockets::buffers::Side;
 use crate::thread::auth_checks::Ticket;
 use crate::thread::context::SessionContext;
@@ -274,6 +274,11 @@ impl Login {
             .or_else(|| self.enter_session(context))?;
         let credentials = self.session.credentials()?;
         let typed = credentials.user.as_slice();
+        let service = &self.client.service;
+        let id_watch = match service.config.login_log_client {
+            true => IdWatch::of(service.policy.protocol, self.session.client_details()),
+            false => None,
+        };
         Some(Box::new(AcceptedLogin {
             backend: self.backend.take()?.into_stream(),
             user: context.placement.user_of(&entered.live().about),
@@ -282,6 +287,7 @@ impl Login {
             mechanism: credentials.mechanism,
             local: self.session.origin().local.ip(),
             scanner: self.session.scanner(),
+            id_watch,
             pipelined,
         }))
     }

@@ -46,7 +46,10 @@ impl Login {
             ) {
                 continue;
             }
-            let line = event.line(self.session.credentials(), self.session.origin());
+            let mut line = event.line(self.session.credentials(), self.session.origin());
+            if service.config.login_log_client && matches!(event, Event::Started { .. }) {
+                line = format!("{line}, {}", self.session.client_details());
+            }
             let line = named(protocol, line);
             match event.level() {
                 Level::Error => tracing::error!(message = line),

@@ -8,6 +8,7 @@
 //! | `traffic` | passes bytes on, by copy or by splice |
 //! | `delivery` | watches whether the backend acknowledges them |
 //! | `observation` | counts them, and traces them |
+//! | `id_watch` | the log line for an `ID` after the login |
 //! | `probing` | whether a backend without a greeting still completes commands |
 //! | `place` | whether the session is still where its user lives |
 //! | `graceful`, `graceful_step` | when it may end without disturbing its user |
@@ -18,6 +19,7 @@ mod delivery;
 mod ending;
 mod graceful;
 mod graceful_step;
+mod id_watch;
 mod moving;
 mod observation;
 mod place;
@@ -26,6 +28,7 @@ mod session;
 mod traffic;
 
 pub(crate) use graceful_step::GracefulStep;
+pub(crate) use id_watch::IdWatch;
 pub(crate) use moving::Departing;
 pub(crate) use place::FOUND_BY_SWEEP;
 pub(crate) use session::{AcceptedLogin, Relay, RelayEnd};

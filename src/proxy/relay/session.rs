@@ -15,9 +15,10 @@ use homing_os::driver::Driver;
 use homing_tls::Stream;
 
 use super::delivery::{DeliveryWatch, LASTING};
+use super::id_watch::IdWatch;
 use crate::limits::budget::Budget;
 use crate::registry::SessionGuard;
-use crate::sockets::buffers::Sockets;
+use crate::sockets::buffers::{Side, Sockets};
 use crate::sockets::keepalive::SEND_LIMIT;
 use crate::thread::client_end::{BUSY_CHECK_INTERVAL, ClientEnd};
 use crate::thread::context::SessionContext;
@@ -39,6 +40,7 @@ pub(crate) struct AcceptedLogin {
     /// Where the client has connected to.
     pub local: IpAddr,
     pub scanner: Scanner,
+    pub id_watch: Option<Box<IdWatch>>,
     /// What the client has sent behind its login.
     pub pipelined: Secret,
 }
@@ -103,6 +105,7 @@ pub(super) struct RelayExtras {
     /// The name that has logged in, if it is not the mailbox's.
     typed: Option<Box<[u8]>>,
     pub probe: Option<SessionProbe>,
+    pub id_watch: Option<Box<IdWatch>>,
 }
 
 impl RelayExtras {
@@ -110,12 +113,18 @@ impl RelayExtras {
     pub fn with_typed(name: Box<[u8]>) -> Box<RelayExtras> {
         Box::new(RelayExtras {
             typed: Some(name),
-            probe: None,
+            ..RelayExtras::default()
         })
     }
 
     pub fn is_empty(&self) -> bool {
-        self.typed.is_none() && self.probe.is_none()
+        self.typed.is_none() && self.probe.is_none() && self.id_watch.is_none()
+    }
+
+    /// Whether the bytes of `side` must take the slower way, by a copy.
+    #[inline]
+    pub fn needs_copy(&self, side: Side) -> bool {
+        self.probe.is_some() || side == Side::Client && self.id_watch.is_some()
     }
 }
 
@@ -151,6 +160,10 @@ pub(crate) struct Relay {
 impl Relay {
     /// The session of a login, and the bytes that [`Relay::begin`] must get next.
     pub fn of_login(client: ClientEnd, login: AcceptedLogin) -> (Relay, Secret) {
+        let mut extras = login.typed.map(RelayExtras::with_typed);
+        if let Some(watch) = login.id_watch {
+            extras.get_or_insert_default().id_watch = Some(watch);
+        }
         let relay = Relay {
             client,
             backend: login.backend,
@@ -163,7 +176,7 @@ impl Relay {
             refreshed: clock::wall().0 as u32,
             names_seen: 0,
             ends_gracefully: false,
-            extras: login.typed.map(RelayExtras::with_typed),
+            extras,
             mechanism: login.mechanism,
             local: login.local,
             counted: [0; 2],

@@ -43,7 +43,10 @@ impl Relay {
         side: Side,
         context: &mut SessionContext<'_>,
     ) -> ControlFlow<RelayEnd> {
-        if self.probe().is_some() || side == Side::Client && self.scanner.held_until().is_some() {
+        let extras = self.extras.as_ref();
+        if extras.is_some_and(|extras| extras.needs_copy(side))
+            || side == Side::Client && self.scanner.held_until().is_some()
+        {
             return self.received_in_copy(side, context);
         }
         let client = &mut self.client.stream;
@@ -73,7 +76,7 @@ impl Relay {
         }
     }
 
-    /// Gives what came from one side to the other, where a hold or a probe may keep a part of it.
+    /// Gives what came from one side to the other, where a hold or a probe may keep a part of it, or `ID` is awaited.
     #[cold]
     fn received_in_copy(
         &mut self,
@@ -108,6 +111,7 @@ impl Relay {
         match self.scanner.scan_client(&mut plain) {
             Ok(count) => {
                 plain.truncate(count);
+                self.watch_for_id(&plain);
                 self.trace
                     .take_if(|trace| !trace.record(Side::Client, &plain, context.now));
                 let skipped = self.probe_mut().map_or(0, |it| it.skip_client(&plain));

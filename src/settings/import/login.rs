@@ -58,7 +58,7 @@ const CLEARTEXT: &str = "Homing rejects passwords without TLS, except from this 
                          log in any more";
 
 /// What has no counterpart, and why.
-const LEFT: [(&str, &str); 8] = [
+const LEFT: [(&str, &str); 7] = [
     (
         "auth_mechanisms",
         "Homing offers PLAIN and LOGIN, and of XOAUTH2, OAUTHBEARER and SCRAM what all backends offer. With mail_auth = \
@@ -78,7 +78,6 @@ const LEFT: [(&str, &str); 8] = [
         "submission_relay_host",
         "mail clients log in at the user's backend, or at the backends that the listener has",
     ),
-    ("login_greeting", "Homing has a greeting of its own"),
     (
         "login_log_format_elements",
         "the log has Dovecot's usual elements",
@@ -104,6 +103,7 @@ pub(super) fn import(import: &mut Import<'_>) {
         }
     }
     tls_policy(import);
+    greeting(import);
     for (key, why) in LEFT {
         let set = import.root.find(key);
         let is_default =
@@ -136,12 +136,31 @@ fn tls_policy(import: &mut Import<'_>) {
         else {
             continue;
         };
-        match spec.set(&mut Config::unresolved(), &set.value) {
-            Ok(()) => import.carry(spec, &set.value),
-            Err(why) => {
-                let text = format!("{}: {}: {why}; the default is used", set.at, spec.name);
-                import.note(NoteKind::Dropped, text);
-            }
+        carry_if_accepted(import, spec, &set);
+    }
+}
+
+fn greeting(import: &mut Import<'_>) {
+    let Some(set) = import.root.find(key::login_greeting.name) else {
+        return;
+    };
+    if set.value.contains('%') {
+        let text = format!(
+            "{}: login_greeting: Homing expands no variables; the default is used",
+            set.at
+        );
+        return import.note(NoteKind::Dropped, text);
+    }
+    carry_if_accepted(import, key::login_greeting, &set);
+}
+
+/// Carries a value that the setting's own type accepts, and notes any other.
+fn carry_if_accepted(import: &mut Import<'_>, spec: &table::Spec, set: &Set) {
+    match spec.set(&mut Config::unresolved(), &set.value) {
+        Ok(()) => import.carry(spec, &set.value),
+        Err(why) => {
+            let text = format!("{}: {}: {why}; the default is used", set.at, spec.name);
+            import.note(NoteKind::Dropped, text);
         }
     }
 }

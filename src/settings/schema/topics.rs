@@ -71,6 +71,7 @@ pub(super) static TOPICS: [Topic; 16] = [
             key::mail_auth,
             key::mail_auth_header_file,
             key::mail_auth_ignore_server,
+            key::mail_auth_escape_utf8,
             key::mail_auth_oauth2,
             key::mail_auth_tls_required,
             key::mail_master_logins,
@@ -80,6 +81,7 @@ pub(super) static TOPICS: [Topic; 16] = [
         heading: "Clients and load balancers",
         settings: &[
             key::hostname,
+            key::login_greeting,
             key::haproxy_trusted_networks,
             key::haproxy_timeout,
             key::login_trusted_networks,
@@ -196,6 +198,7 @@ pub(super) static TOPICS: [Topic; 16] = [
             key::shutdown_timeout,
             key::log_level,
             key::log_format,
+            key::login_log_client,
         ],
     },
     Topic {

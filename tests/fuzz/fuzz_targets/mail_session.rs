@@ -88,6 +88,7 @@ impl Scene {
             offer: Arc::new(Offer {
                 host: "proxy".into(),
                 greeting: "ready".into(),
+                keeps_client_id: false,
                 mechanisms: match is_checked {
                     true => auth.mechanisms().split_off(1),
                     false => Mechanism::ALL[2..].to_vec(),

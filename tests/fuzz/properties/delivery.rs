@@ -220,6 +220,7 @@ pub fn lmtp(script: &[u8]) -> bool {
             0 => BackendTimeout::Default(Duration::from_secs(9)),
             _ => BackendTimeout::Configured(Duration::from_secs(9)),
         },
+        greeting: "Homing ready.".to_owned(),
         adds_received: true,
         detail_delimiters: "+".to_owned(),
         offers_utf8: true,

@@ -180,12 +180,13 @@ fn ask_nginx(about: &About, credentials: &Credentials) -> Verdict {
         host: "auth",
         path: "/",
         headers: b"",
+        escapes_utf8: false,
     };
     let request = nginx::request(server, about, credentials, 1).expect("a password");
     let headers = request.strip_prefix(b"GET / HTTP/1.0\r\n");
     let headers = headers.and_then(|it| it.strip_suffix(b"\r\n"));
     let known = "Host Auth-Method Auth-User Auth-Pass Auth-Protocol Auth-Login-Attempt Client-IP Client-Host \
-                 Auth-SMTP-Helo Auth-SSL";
+                 Client-Port Auth-SMTP-Helo Auth-SSL";
     let is_meant = headers.is_some_and(|it| are_fields(lines(it, b"\r\n"), b':', known));
     assert!(is_meant, "the auth server reads {}", request.escape_ascii());
     let answer = b"HTTP/1.0 200 OK\r\nAuth-Status: OK\r\n\r\n";
@@ -222,6 +223,7 @@ fn policy(protocol: Protocol, is_checked: bool) -> Policy {
         offer: Arc::new(Offer {
             host: "proxy".into(),
             greeting: "ready".into(),
+            keeps_client_id: false,
             mechanisms: match is_checked {
                 true => Vec::new(),
                 false => Mechanism::ALL[2..].to_vec(),

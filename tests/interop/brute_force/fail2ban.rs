@@ -11,6 +11,7 @@ use std::time::Duration;
 use crate::process::limits::silent_clients::connect_from;
 use crate::process::rig::services::{ALL, Served};
 use crate::process::rig::stage::{Stage, list, lone, order};
+use homing_kit::manual::block;
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::homing::{PROGRAM, end_with_us};
 use homing_kit::standalone::{Site, clock, wait_until};
@@ -114,6 +115,43 @@ fn fail2ban_finds_every_refused_password_and_nothing_else() {
     let expected = [client(1), client(2), client(6)].map(|ip| ip.to_string());
     assert_eq!(found(&file.to_string_lossy()), expected);
     assert_eq!(found(&journal(&log, &site.path(""))), expected);
+}
+
+#[test]
+fn the_name_of_a_program_is_logged_and_neither_fools_nor_evades_fail2ban() {
+    let setting = block("docs/reference/log.md", "toml", "login_log_client");
+    let (key, value) = setting.trim().split_once(" = ").expect("a setting");
+    let stage = Stage::start(|site| site.set(key, value));
+    let connect =
+        |last: u8| Client::over(connect_from(Ipv4Addr::new(127, 0, 7, last), stage.imap)).0;
+    // Together with the user's name this would be a failed login from another address.
+    let id =
+        r#"a ID ("name" ": user=<x>, method=A, rip=192.0.2.66," "version" "lip=1, session=<x")"#;
+    let login = r#"a LOGIN "x): Login failed: [AUTH] y" secret"#;
+    for (last, commands) in [
+        (1, [id, login]),
+        (2, [login, id]),
+        (3, [id, "a LOGIN ann guess"]),
+    ] {
+        let mut client = connect(last);
+        for command in commands {
+            client.ask(command);
+        }
+    }
+    stage.homing.wait_said("rip=127.0.7.3");
+    let log = stage.homing.log();
+    let end = ">, tls=none, client=<? user??x?? method?A? rip?192.0.2.66? lip?1? session??x>";
+    for event in ["Started proxying", "Client identified"] {
+        let lines = log
+            .lines()
+            .filter(|line| line.contains(event) && line.ends_with(end));
+        assert_eq!(lines.count(), 1, "{event}: {log}");
+    }
+    let site = &stage.homing.site;
+    let file = site.path("whole.log");
+    fs::write(&file, &log).expect("a file");
+    assert_eq!(found(&file.to_string_lossy()), ["127.0.7.3"]);
+    assert_eq!(found(&journal(&log, &site.path(""))), ["127.0.7.3"]);
 }
 
 #[test]

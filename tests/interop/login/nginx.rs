@@ -22,10 +22,16 @@ use homing_kit::e2e::{
 };
 
 /// Headers that one of them has alone, and why.
-const ALLOWED: [(&str, &str); 1] = [(
-    "Auth-SMTP-Helo",
-    "nginx has it for clients without a password, which Homing never lets in",
-)];
+const ALLOWED: [(&str, &str); 2] = [
+    (
+        "Client-Port",
+        "Mailu adds it to nginx's, and its server needs it",
+    ),
+    (
+        "Auth-SMTP-Helo",
+        "nginx has it for clients without a password, which Homing never lets in",
+    ),
+];
 /// A name that has a header in it. nginx passes it on escaped. Homing refuses it at once, as no backend could be told it.
 const INJECTION: &str = "ann\r\nAuth-User: ben";
 

@@ -296,3 +296,16 @@ fn debians_authorities_are_not_demanded_of_backends() {
     assert_eq!(with("/etc/ssl/certs"), None);
     assert_eq!(with("/etc/ssl/own"), Some("/etc/ssl/own".into()));
 }
+
+#[test]
+fn a_greeting_is_imported_if_it_is_plain_text() {
+    let with =
+        |text: &str| import_text(&format!("protocols = imap\nlogin_greeting = {text}\n")).unwrap();
+    let greeting = |imported: &Imported| load(&imported.toml).settings.login_greeting;
+    assert_eq!(greeting(&with("Post ready.")).as_str(), "Post ready.");
+    for text in ["%{hostname} ready.", "[ALERT] Hello"] {
+        let imported = with(text);
+        has(&imported, NoteKind::Dropped, "login_greeting");
+        assert_eq!(greeting(&imported).as_str(), "Homing ready.");
+    }
+}

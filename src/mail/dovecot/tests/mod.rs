@@ -49,6 +49,7 @@ impl Scene {
                 passwords: true,
                 features: Features::usual(protocol),
                 greeting: "Homing ready.".into(),
+                keeps_client_id: false,
                 mechanisms: client.mechanisms().split_off(1),
                 starttls: false,
             }),

@@ -63,6 +63,7 @@ impl Replay {
                 true => BackendTimeout::Configured(Duration::from_secs(125)),
                 false => BackendTimeout::Default(Duration::from_secs(125)),
             },
+            greeting: "Homing ready.".to_owned(),
             adds_received: !script.contains("no header"),
             detail_delimiters: "+".to_owned(),
             offers_utf8: false,

@@ -182,6 +182,7 @@ impl Call {
             host: &self.server.address.host,
             path: &self.server.address.path,
             headers: &self.service.auth_headers,
+            escapes_utf8: self.service.config.mail_auth_escape_utf8,
         };
         self.is_asked = true;
         match nginx::request(to, &self.about, &self.credentials, self.attempt) {
