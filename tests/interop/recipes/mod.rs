@@ -11,6 +11,7 @@
 //! | `renewal` | a new certificate for the backends of the production example |
 //! | `settings` | every block of settings; the dump |
 //! | `shared_folders` | a shared namespace by `imapc`, and the direct one as its control |
+//! | `stacks` | Mailu, mailcow and ISPConfig |
 
 mod backends;
 mod delivery;
@@ -21,3 +22,4 @@ mod monitoring;
 mod renewal;
 mod settings;
 mod shared_folders;
+mod stacks;

@@ -66,7 +66,7 @@ impl Server {
                 let (ip, port) = (place.ip(), place.port());
                 format!("Auth-Status: OK\r\nAuth-Server: {ip}\r\nAuth-Port: {port}\r\n")
             }
-            (Some(user), _) if user.starts_with("mailu") => {
+            (Some(user), _) if user.starts_with("misled") => {
                 "Auth-Status: OK\r\nAuth-Server: 127.0.0.1\r\nAuth-Port: 1\r\n".to_owned()
             }
             (_, Some("valid")) => "Auth-Status: OK\r\nAuth-Pass: secret\r\n".to_owned(),

@@ -1,4 +1,4 @@
-//! Homing in place of the nginx of a mail stack: the manual's recipes for Mailu, and for tokens as in freenginx.
+//! Homing in place of the nginx of a mail stack: settings for each listener, and tokens as in freenginx.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -62,20 +62,24 @@ fn server(
 }
 
 #[test]
-fn the_recipe_for_mailu_sets_each_listener_and_places_the_users() {
+fn each_listener_has_its_own_headers_and_homing_places_the_users() {
     let network = Network::claim();
     let at = |last: u8, port: u16| SocketAddr::from((network.address(last), port));
     let greeting = "* OK [CAPABILITY IMAP4rev1] ready";
     let dovecots = [11, 12].map(|last| server(at(last, 10143), greeting, true));
     let postfix = server(at(40, 10025), "220 relay", false);
     let auth = Server::default();
-    let recipe = block("docs/migrate/nginx.md", "toml", "Auth-Port: 143")
-        .replace(
-            "10.1.0.20:8080",
-            &format!("127.0.0.1:{}", auth.on_tcp(None)),
-        )
-        .replace("10.2.0.40", &network.address(40).to_string())
-        .replace("*:", &format!("{}:1", network.address(1)));
+    let settings = format!(
+        "mail_auth = 'http://127.0.0.1:{}/'\nmail_auth_ignore_server = true\n\
+         [[listener]]\ntype = 'imap'\naddress = '{}'\nmail_auth_headers = ['Auth-Port: 143']\n\
+         mail_backend_haproxy = true\n\
+         [[listener]]\ntype = 'submission'\naddress = '{}'\nmail_auth_headers = ['Auth-Port: 587']\n\
+         backends = '{}'\n",
+        auth.on_tcp(None),
+        at(1, 1143),
+        at(1, 1587),
+        at(40, 10025),
+    );
     let site = Site::new().alone();
     let headers = site.path("headers");
     std::fs::write(&headers, "X-Auth-Key: sesame\nauth-port: 25\n").unwrap();
@@ -85,14 +89,14 @@ fn the_recipe_for_mailu_sets_each_listener_and_places_the_users() {
         .set("director_mail_servers", &backends)
         .set("imap_backend_port", "10143")
         .set("mail_auth_header_file", &format!("{headers:?}"))
-        .append(&recipe)
+        .append(&settings)
         .start();
 
     for number in 0..20 {
-        Client::log_in(at(1, 1143), &format!("mailu{number}"));
+        Client::log_in(at(1, 1143), &format!("misled{number}"));
     }
     for dovecot in &dovecots {
-        assert!(dovecot.lock().iter().any(|line| line.contains("\"mailu")));
+        assert!(dovecot.lock().iter().any(|line| line.contains("\"misled")));
     }
     assert_eq!(proxy.users(), 20);
     let (mut sender, _) = Client::connect(at(1, 1587));
@@ -100,7 +104,7 @@ fn the_recipe_for_mailu_sets_each_listener_and_places_the_users() {
     while line.starts_with("250-") {
         line = sender.line();
     }
-    let answer = sender.say(&format!("AUTH PLAIN {}", base64(b"\0mailu0\0secret")));
+    let answer = sender.say(&format!("AUTH PLAIN {}", base64(b"\0misled0\0secret")));
     assert!(answer.starts_with("235 "), "{answer}");
     assert!(!postfix.lock().contains(&String::new()), "a PROXY header");
 

@@ -65,6 +65,7 @@ fn pages() -> Vec<PathBuf> {
         "docs/protocol",
         "docs/reference",
         "docs/rules",
+        "docs/stacks",
         "docs/start",
         "loadgen",
         "dist",
