@@ -48,7 +48,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all help demo unit test test-interop test-driver test-optimised lint doc lint-scripts deny test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos old-program test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-sessions bench-scale bench-long-link bench-migration soak pictures screenshots site deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check
+.PHONY: all help demo unit test test-interop test-driver test-optimised lint doc lint-scripts deny test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos old-program test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-certificates bench-sessions bench-scale bench-long-link bench-migration soak pictures screenshots site deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check
 
 ## Every day
 
@@ -262,6 +262,13 @@ bench-storm: ## storms of logins and of handshakes: a minute
 	$(CARGO) build --release --workspace
 	$(CARGO) build --release -p loadgen --example mail_proxies
 	python3 benches/storms.py $(if $(BESIDE),--beside "$(BESIDE)")
+
+# A part: make bench-certificates ONLY=homing,rsa,10000. Any build: HOMING=PROGRAM, with RECORD=1 for results.md
+bench-certificates: ## 10,000 and 100,000 certificates, beside nginx and Dovecot: ten minutes, 3 GB of disk
+	sh tests/setup.sh
+	$(if $(HOMING),,$(CARGO) build --release --bin homing)
+	python3 benches/certificates.py $(if $(HOMING),--homing "$(HOMING)") $(if $(RECORD),--record) \
+	    $(if $(ONLY),--only "$(ONLY)")
 
 # Their memory alone, with TLS, in three minutes: make bench-sessions ONLY=memory
 bench-sessions: ## a million idle sessions beside 100,000, on a driver in memory: six minutes, 2 GB

@@ -53,6 +53,11 @@ def watch(proxy: Running, loadgen: pathlib.Path, sessions: int) -> Result:
     return found
 
 
+def adopt_successors() -> None:
+    if ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) != 0:
+        sys.exit("cannot adopt the process that takes over")
+
+
 def stop_successor(proxy: Running) -> None:
     """The new process is this script's child once the old one has ended."""
     for pid in map(int, re.findall(r"upgrade: process (\d+)", proxy.log.read_text())):
@@ -75,8 +80,7 @@ def one_upgrade(build: Target, loadgen: pathlib.Path, sessions: int) -> Result:
 
 
 def table(builds: list[Target], upgrades: int, loadgen: pathlib.Path, sessions: int) -> str:
-    if ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) != 0:
-        sys.exit("cannot adopt the process that takes over")
+    adopt_successors()
     found: dict[str, list[Result]] = {build.name: [] for build in builds}
     for build in proxy_rig.turns(builds, upgrades):
         found[build.name].append(one_upgrade(build, loadgen, sessions))
