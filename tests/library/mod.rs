@@ -1,6 +1,7 @@
 //! The libraries through their public interfaces, in memory.
 
 pub mod certificate_expiry;
+pub mod certificate_patterns;
 pub mod settings;
 pub mod tls_records;
 pub mod verdict;

@@ -65,6 +65,14 @@ fn each_certificate_has_its_key() {
         wrong("'/*/a.pem'", "'/a.key'"),
         ["t.toml:3: ssl_server_key_file: '/*/a.pem' and '/a.key' do not go together"]
     );
+    for (cert, key) in [("'/*/*.pem'", "'/*.key'"), ("'/a.pem'", "'/*.key'")] {
+        let error = format!("t.toml:3: ssl_server_key_file: {cert} and {key} do not go together");
+        assert_eq!(wrong(cert, key), [error]);
+    }
+    assert_eq!(
+        wrong("'/**/a.pem'", "'/*/*.key'"),
+        ["t.toml:2: ssl_server_cert_file: '/**/a.pem' has more than one * in a name"]
+    );
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! TLS with clients and backends.
 
+pub mod acme;
 pub mod backend_verification;
 pub mod certificates;
 pub mod expiry;
