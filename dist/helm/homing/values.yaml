@@ -22,13 +22,15 @@ backends:
   namespace: ""
   # The name of one of the Service's ports. Its SRV records list the backends.
   portName: imap
-  # Further entries of the setting backends, such as "name:imap-1.example.org" or "10.2.0.11".
+  # Further entries of the setting backends, such as "name:imap-1.example.org" or "10.2.0.11". A new entry joins once
+  # its checks pass. One that you delete here stays in service until you drain and remove it.
   servers: []
   tls:
     # With a CA, a backend gets no password without TLS and a valid certificate. false: TLS is used where a backend
     # offers it, and nothing is verified.
     verify: true
-    # A Secret with the CA of the backends' certificates in ca.crt. Empty: tls.secretName, if that is set.
+    # A Secret with the CA of the backends' certificates in ca.crt. Empty: tls.secretName, if that is set. An ACME
+    # issuer puts no ca.crt there.
     caSecret: ""
     # The name in the certificates of all backends. Empty: each has its own DNS name.
     name: ""
@@ -52,6 +54,10 @@ service:
   annotations: {}
   loadBalancerClass: ""
   loadBalancerSourceRanges: []
+  # Fixed node ports by name: imap, imaps, pop3, pop3s, submission, submissions, sieve. Kubernetes chooses the others.
+  nodePorts: {}
+  # The node port at which a load balancer asks whether a node has a proxy. 0: Kubernetes chooses it.
+  healthCheckNodePort: 0
 
 proxyProtocol:
   # The networks of load balancers that send a PROXY header. They can claim any client's address.
@@ -83,6 +89,7 @@ doveadm:
 
 ring:
   # A Secret with the ring's secret in the key "secret". Empty: the chart makes one, and keeps it across upgrades.
+  # Tools that only render the chart, such as Argo CD, need this.
   existingSecret: ""
 
 # Probes, metrics and the dashboard, by HTTPS on port 8443. All but the probes need a token.
@@ -112,6 +119,28 @@ settings: {}
 # Further tables of the configuration file, such as [[health_check]] or [[tag]], as TOML.
 extraConfig: ""
 
+# Stops a failed backend before its users move (docs/rules/failover.md, The fence command).
+fenceCommand:
+  # The text of the command, from its #! line on. The programs that it calls must be in the image.
+  script: ""
+  # A Secret with its credentials. Each key is a file in /etc/homing-fence.
+  secretName: ""
+
+# Homing itself never calls the API of Kubernetes. A fence command may.
+serviceAccount:
+  create: false
+  # Empty: the StatefulSet's name with create, otherwise the default account of the namespace.
+  name: ""
+  annotations: {}
+  # Mounts the account's token in the proxies.
+  automount: false
+
+hooks:
+  # A pod checks the new configuration before an upgrade or a rollback changes anything.
+  checkUpgrades: true
+  # For that pod and the one of `helm test`, such as to keep out a sidecar that never ends.
+  podAnnotations: {}
+
 shutdown:
   # Seconds for which a pod that is being deleted still accepts clients, until load balancers have dropped it.
   delaySeconds: 10
@@ -136,6 +165,7 @@ priorityClassName: ""
 podDisruptionBudget:
   enabled: true
 
+# Homing fits its threads and its number of sessions to the limits.
 resources:
   requests:
     cpu: 100m
@@ -159,6 +189,8 @@ securityContext:
   capabilities:
     drop: [ALL]
 
+# For all objects and pods, but not for selectors or the claims of volumes.
+commonLabels: {}
 podAnnotations: {}
 podLabels: {}
 # ${NAME} in settings is replaced by these variables.
@@ -166,8 +198,13 @@ extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
 
+# As in a pod. The proxies must still find each other in the cluster's DNS.
+dnsPolicy: ""
+dnsConfig: {}
 clusterDomain: cluster.local
 # For clusters with IPv6 or dual stack.
 ipv6: false
+# Replaces "homing" in names and in the label app.kubernetes.io/name. It must not change after the installation.
+nameOverride: ""
 # The name of the StatefulSet and the public Service. Empty: RELEASE-homing. It must not change after the installation.
 fullnameOverride: ""

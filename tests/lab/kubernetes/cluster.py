@@ -20,8 +20,8 @@ LOAD_BALANCER = "203.0.113.10"
 CLIENT = "198.51.100.7"
 MTA = "10.244.1.5"
 HAPROXY = "10.4.0.2"
-# For the proxies' claims.
-VOLUMES = 4
+# For the proxies' claims. The volume of a deleted claim is not used again.
+VOLUMES = 16
 
 
 def use_programs(directory: Path) -> None:
@@ -47,10 +47,10 @@ class Node:
         self._directory = directory
         self._process = start_node(directory)
 
-    def start(self, program: Path) -> None:
+    def start(self, programs: images.Programs) -> None:
         """Returns when pods can be created."""
         archive = self._directory / "images.tar"
-        images.write(archive, program)
+        images.write(archive, programs)
         assert self._process.stdin is not None
         self._process.stdin.write(b"\n")
         self._process.stdin.flush()

@@ -88,7 +88,8 @@ def scale_proxies(scene: Scene) -> None:
         with inbox(user, fourth, tls=None) as session:
             session.select()
     scene.load.wait_for_everybody()
-    shell(manual.REMOVE_PROXY)
+    *removal, _delete_volume = manual.REMOVE_PROXY.splitlines()
+    shell("\n".join(removal))
     wait_until("the ring has three members", lambda: ring_size("mail-homing-1") == 3)
     # The fourth proxy returns with the volume that it had as a member.
     shell(manual.ADD_PROXY)
@@ -159,9 +160,8 @@ def under_load(name: str, action: Callable[[Scene], None], directory: Path) -> t
     return ledger, judge.verdict(ledger, pod_addresses(BACKENDS)["dovecot-0"])
 
 
-def run_disruption(name: str, directory: Path) -> str:
+def run_disruption(name: str, disruption: Disruption, directory: Path) -> str:
     """Returns a summary. Raises Failure."""
-    disruption = DISRUPTIONS[name]
     ledger, verdict = under_load(name, disruption.action, directory)
     expect(not verdict.doubled, f"users on two backends: {verdict.doubled}")
     expect(not verdict.lost, f"acknowledged mails are lost: {verdict.lost}")

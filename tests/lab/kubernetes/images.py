@@ -6,13 +6,28 @@ import json
 import platform
 import subprocess
 import tarfile
+from dataclasses import dataclass
 from pathlib import Path
+
+import manual
 
 DEBIAN = Path("/var/cache/homing/trixie")
 # The accounts that dist/oci/Containerfile and dist/compose/dovecot.Containerfile make.
 HOMING_ID = 998
 VMAIL_ID = 5000
+RELEASED_VERSION = "1.0.0"
 ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
+
+
+@dataclass(frozen=True)
+class Programs:
+    """The programs that the images add to Debian's."""
+
+    homing: Path
+    # For the image that the released chart names.
+    released: Path
+    # For the fence command.
+    kubectl: Path
 
 
 def add_file(archive: tarfile.TarFile, name: str, content: bytes, mode: int = 0o644) -> None:
@@ -75,14 +90,20 @@ class Images:
         return digest
 
 
-def write(path: Path, program: Path) -> None:
+def homing_layer(name: str, program: Path) -> bytes:
+    return account_layer("homing", HOMING_ID, "var/lib/homing", {f"usr/bin/{name}": program.read_bytes()})
+
+
+def write(path: Path, programs: Programs) -> None:
     """Homing's image has the program's own version, so the chart finds it only if its appVersion is the same."""
-    version = subprocess.run([program, "--version"], stdout=subprocess.PIPE, text=True, check=True).stdout.split()[1]
-    homing = account_layer("homing", HOMING_ID, "var/lib/homing", {"usr/bin/homing": program.read_bytes()})
+    version = subprocess.check_output([programs.homing, "--version"], text=True).split()[1]
+    repository, _ = manual.IMAGE.split(":")
+    present = [homing_layer("homing", programs.homing), homing_layer("kubectl", programs.kubectl)]
     as_containerfile = {"Entrypoint": ["/usr/bin/homing"], "Cmd": ["run"], "Env": ["STATE_DIRECTORY=/var/lib/homing"]}
     with tarfile.open(path, "w") as archive:
         images = Images(archive)
         images.add(["pause:test"], [], {"Entrypoint": ["sleep", "infinity"]})
-        images.add([f"homing:{version}", "homing:latest"], [homing], as_containerfile)
+        images.add([f"{repository}:{version}", "homing:latest"], present, as_containerfile)
+        images.add([f"{repository}:{RELEASED_VERSION}"], [homing_layer("homing", programs.released)], as_containerfile)
         images.add(["dovecot:test"], [account_layer("vmail", VMAIL_ID, "srv/mail", {})], {"Cmd": ["dovecot", "-F"]})
         images.finish()

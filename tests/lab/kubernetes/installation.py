@@ -2,6 +2,7 @@
 
 import base64
 import http.client
+import json
 import socket
 import ssl
 import subprocess
@@ -9,15 +10,16 @@ from pathlib import Path
 
 import manual
 from cluster import CLIENT, HAPROXY, LOAD_BALANCER, NODE, assign_load_balancer, pod_addresses
-from commands import expect_rejection, get, shell
+from commands import attempt, expect_rejection, get, shell
 from judge import Judge
 from load import CLIENT_TIMEOUT, FAILURES, USERS, deliver, inbox
-from rendering import ALL_VALUES, CHART
+from rendering import ALL_VALUES, CHART, configuration, render
 from surroundings import issue_certificate
 from waiting import Failure, expect, wait_until
 
 PROXIES = "app.kubernetes.io/name=homing"
 UPGRADE = f"helm upgrade mail {CHART} --reuse-values"
+ROLLOUT = "kubectl rollout status statefulset/mail-homing"
 
 
 def lmtp_server() -> str:
@@ -30,12 +32,27 @@ def expect_no_crash() -> None:
         expect(restarts == 0, f"{pod['metadata']['name']} has crashed {restarts} times")
 
 
+def evict(pod: str) -> None:
+    """As a node's drain does, within the disruption budget. Returns when the pod's successor is ready."""
+    address = pod_addresses(PROXIES)[pod]
+    eviction = json.dumps({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}})
+    request = f"kubectl create --raw /api/v1/namespaces/default/pods/{pod}/eviction -f -"
+    wait_until(f"the budget allows to evict {pod}", lambda: attempt(request, eviction).returncode == 0)
+    wait_until(f"{pod} has a successor", lambda: pod_addresses(PROXIES).get(pod) not in {None, address})
+    shell(f"kubectl wait --for=condition=Ready pod/{pod} --timeout=5m")
+
+
 def is_listening(address: str, port: int) -> bool:
     try:
         socket.create_connection((address, port), timeout=1).close()
     except OSError:
         return False
     return True
+
+
+def connect_load_balancer() -> None:
+    assign_load_balancer("mail-homing")
+    wait_until("the load balancer's address works", lambda: is_listening(LOAD_BALANCER, 993))
 
 
 def install() -> None:
@@ -48,14 +65,14 @@ def install() -> None:
     wait_until("the status has the backends", lambda: "dovecot-1.dovecot.default.svc.cluster.local" in shell(status))
     shell("kubectl label namespace default pod-security.kubernetes.io/enforce-")
     expect_no_crash()
-    assign_load_balancer("mail-homing")
-    wait_until("the load balancer's address works", lambda: is_listening(LOAD_BALANCER, 993))
+    connect_load_balancer()
     with inbox(USERS[0], LOAD_BALANCER, tls=None) as session:
         expect(session.select()[0] == "OK", "no INBOX with the default values")
 
     def secrets() -> list[dict[str, str]]:
         return [secret["data"] for secret in get("secrets mail-homing-ring mail-homing-http")["items"]]
 
+    expect("immutable" not in get("secret mail-homing-ring"), "Helm has made the ring's secret immutable")
     installed = secrets()
     shell(manual.UPGRADE)
     expect(secrets() == installed, "the upgrade has changed the ring's secret or the token")
@@ -68,6 +85,8 @@ def check_rejected_upgrades() -> None:
     expect_rejection(f"{UPGRADE} --set backends.service=kubernetes", "is not headless")
     expect_rejection(f"{UPGRADE} --set backends.portName=imaps", "has no port named imaps")
     expect_rejection(f"{UPGRADE} --set backends.tls.caSecret=mail-homing-ring", "has no ca.crt")
+    expect_rejection(f"{UPGRADE} --set backends.tls.caSecret=", "mail-tls has no ca.crt")
+    expect_rejection(f"{UPGRADE} --set clusterDomain=cluster.locl", "clusterDomain cannot change")
     expect(get("statefulset mail-homing")["spec"]["replicas"] == 3, "a rejected upgrade has changed the replicas")
 
 
@@ -92,11 +111,13 @@ def check_confinement() -> None:
 
 def check_other_values() -> None:
     """The values that no phase runs with: the API server judges their objects, and Homing their configuration."""
-    shell(f"helm template other {CHART} {ALL_VALUES} | kubectl create --dry-run=server --validate=strict -f -")
-    only_settings = "kubectl annotate --local -f - test=yes -o 'jsonpath={.data.homing\\.toml}'"
-    settings = shell(f"helm template mail {CHART} {ALL_VALUES} -s templates/configmap.yaml | {only_settings}")
+    shell("kubectl create priorityclass mail")
+    objects = shell(f"helm template other {CHART} {ALL_VALUES} --is-upgrade --skip-tests")
+    shell("kubectl create --dry-run=server --validate=strict -f -", objects)
+    settings = configuration(render(ALL_VALUES))
     # This pod has no Secret for doveadm. Any line will do as its password.
     settings = settings.replace("/etc/homing/doveadm/password", "/etc/homing/ring/secret")
+    settings = settings.replace("/etc/homing/fence-command", "/usr/bin/true")
     check = "cat > /var/tmp/other.toml && homing check --security -c /var/tmp/other.toml"
     shell(f"kubectl exec -i mail-homing-0 -- sh -c '{check}'", settings)
 

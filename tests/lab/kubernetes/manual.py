@@ -1,4 +1,4 @@
-"""The blocks of docs/guides/kubernetes.md. The test runs these, so the manual cannot drift from its proof."""
+"""The manual's blocks on Kubernetes. The test runs these, so the manual cannot drift from its proof."""
 
 import sys
 from pathlib import Path
@@ -23,6 +23,8 @@ SHORT_SHUTDOWN = "shutdown: {delaySeconds: 4, sessionSeconds: 6}\n"
 # What an operator has in values.yaml at the end of the page, and those two lines.
 VALUES = PRODUCTION_VALUES + WITHOUT_IO_URING + PROXY_PROTOCOL_VALUES + MONITORING_VALUES + SHORT_SHUTDOWN
 
+PUSH_IMAGE = block("docs/guides/kubernetes.md", "bash", "podman push")
+IMAGE = PUSH_IMAGE.split()[-1]
 INSTALL = block("docs/guides/kubernetes.md", "bash", "helm install")
 UPGRADE = block("docs/guides/kubernetes.md", "bash", "-f values.yaml")
 LIST_SESSIONS = block("docs/guides/kubernetes.md", "bash", "homing user sessions")
@@ -33,4 +35,12 @@ REMOVE_PROXY = block("docs/guides/kubernetes.md", "bash", "proxy remove")
 ADD_BACKEND = block("docs/guides/kubernetes.md", "bash", "--replicas=3")
 REMOVE_BACKEND = block("docs/guides/kubernetes.md", "bash", "backend drain")
 ADD_BACKEND_AGAIN = block("docs/guides/kubernetes.md", "bash", "backend add")
+ROLL_BACK = block("docs/guides/kubernetes.md", "bash", "helm rollback")
+UNINSTALL = block("docs/guides/kubernetes.md", "bash", "helm uninstall")
+DELETE_STATE = block("docs/guides/kubernetes.md", "bash", "delete pvc -l")
 COMPOSE = block("docs/guides/kubernetes.md", "bash", "docker compose up")
+
+COPY_SECRETS = block("docs/rules/containers.md", "bash", "kubectl get secret")
+OWN_SECRETS_VALUES = block("docs/rules/containers.md", "yaml", "existingSecret")
+FENCE_VALUES = block("docs/rules/containers.md", "yaml", "fenceCommand")
+ALLOW_FENCING = block("docs/rules/containers.md", "bash", "create role")

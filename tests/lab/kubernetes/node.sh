@@ -24,7 +24,7 @@ echo 1 >/proc/sys/net/ipv4/ip_forward
 
 openssl genrsa -out accounts.key 2048
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout api.key -out api.crt -subj /CN=api \
-	-addext subjectAltName=IP:192.0.2.1
+	-addext subjectAltName=IP:192.0.2.1,DNS:kubernetes.default.svc
 token=$(openssl rand -hex 16)
 echo "$token,admin,admin,system:masters" >tokens
 cat >kubeconfig <<EOF

@@ -1,6 +1,7 @@
 """The chart without a cluster: helm lint, the schema, and the objects that the values give."""
 
 import json
+import re
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +18,19 @@ OTHER_VALUES = {
     "image": {"digest": f"sha256:{'0' * 64}", "pullSecrets": [{"name": "registry"}]},
     "backends": {"servers": ["name:imap.example.org@old"], "tls": {"caSecret": "ca", "name": "imap.example.org"}},
     "protocols": {"pop3": True, "submission": True, "managesieve": True},
-    "service": {"annotations": {"a": "b"}, "loadBalancerClass": "a/b", "loadBalancerSourceRanges": ["192.0.2.0/24"]},
+    "service": {
+        "annotations": {"a": "b"},
+        "loadBalancerClass": "a/b",
+        "loadBalancerSourceRanges": ["192.0.2.0/24"],
+        "nodePorts": {"imaps": 30043},
+        "healthCheckNodePort": 30044,
+    },
+    "serviceAccount": {"create": True, "annotations": {"a": "b"}, "automount": True},
+    "fenceCommand": {"script": "#!/bin/sh\nexit 1\n", "secretName": "ipmi"},
+    "hooks": {"podAnnotations": {"a": "b"}},
+    "commonLabels": {"team": "mail", "a": "common", "app.kubernetes.io/name": "ignored"},
+    "dnsPolicy": "ClusterFirst",
+    "dnsConfig": {"options": [{"name": "ndots", "value": "2"}]},
     "doveadm": {"enabled": True, "allow": ["10.244.0.0/16"], "from": ADMINISTRATORS, "passwordSecret": "doveadm"},
     "quotaStatus": {"enabled": True, "allow": ["fd00::/64"], "from": ADMINISTRATORS},
     "ring": {"existingSecret": "own-ring"},
@@ -54,6 +67,10 @@ REJECTED = {
     "doveadm.enabled=true,doveadm.allow={10.244.0.0/16},networkPolicy.enabled=false": "doveadm needs a password",
     "serviceMonitor.enabled=true": "http.from is empty",
     "settings.director_servers=10.1.0.2": "director_servers",
+    "service.nodePorts.smtp=30025": "smtp",
+    "service.type=ClusterIP,service.nodePorts.imap=30143": "has no node ports",
+    "service.type=NodePort,service.healthCheckNodePort=30044": "needs service.type LoadBalancer",
+    "fenceCommand.script=poweroff": "names no interpreter",
 }
 
 
@@ -65,6 +82,16 @@ def render(values: str) -> dict[str, Any]:
     return {f"{item['kind']}/{item['metadata']['name']}": item for item in objects}
 
 
+def pod_template(objects: dict[str, Any]) -> Any:
+    return objects["StatefulSet/mail-homing"]["spec"]["template"]
+
+
+def configuration(objects: dict[str, Any]) -> str:
+    """The file that the proxies read, with their list in the place of its variable."""
+    text: str = pod_template(objects)["metadata"]["annotations"]["homing/config"]
+    return text.replace("${RING_PROXIES}", objects["ConfigMap/mail-homing"]["data"]["proxies"])
+
+
 def ports_open_to_all(policy: dict[str, Any]) -> set[int]:
     """A rule without peers admits everybody."""
     return {port["port"] for rule in policy["spec"]["ingress"] if not rule.get("from") for port in rule["ports"]}
@@ -72,8 +99,8 @@ def ports_open_to_all(policy: dict[str, Any]) -> set[int]:
 
 def check_defaults() -> None:
     objects = render("--set backends.service=dovecot")
-    settings = objects["ConfigMap/mail-homing"]["data"]["homing.toml"]
-    expect("director_fencing = true" in settings and settings.count('"name:') == 3, "not three fenced proxies")
+    settings = configuration(objects)
+    expect("director_fencing = true" in settings and settings.count("name:") == 3, "not three fenced proxies")
     for trust in ["_networks", "lmtp", "doveadm", "admin"]:
         expect(trust not in settings, f"the default configuration has {trust}")
     expect(ports_open_to_all(objects["NetworkPolicy/mail-homing"]) == {143, 993}, "the NetworkPolicy admits too much")
@@ -86,12 +113,51 @@ def check_all_values() -> None:
     expect(public == MAIL_PORTS, f"the public Service has the ports {public}")
     expect(ports_open_to_all(objects["NetworkPolicy/mail-homing"]) == MAIL_PORTS, "the NetworkPolicy admits too much")
     expect(not any(name.startswith("Secret/") for name in objects), "a Secret is made beside the existing ones")
-    pod = objects["StatefulSet/mail-homing"]["spec"]["template"]["spec"]
+    pod = pod_template(objects)["spec"]
     secrets = {source["secret"]["name"] for source in pod["volumes"][0]["projected"]["sources"] if "secret" in source}
     expect(secrets == {"own-ring", "own-http", "mail-tls", "ca", "doveadm"}, f"the pods mount {secrets}")
     rules = [rule for group in objects["PrometheusRule/mail-homing"]["spec"]["groups"] for rule in group["rules"]]
     shipped = (manual.DIST / "prometheus/homing-alerts.yml").read_text()
     expect(len(rules) == shipped.count("- alert:"), "the PrometheusRule lacks alerts")
+
+
+def check_usual_values() -> None:
+    objects = render(f"{ALL_VALUES} --is-upgrade --set nameOverride=front")
+    for name, item in objects.items():
+        expect("/mail-front" in name, f"{name} ignores nameOverride")
+        expect(item["metadata"]["labels"]["team"] == "mail", f"{name} ignores commonLabels")
+    proxies = objects["StatefulSet/mail-front"]["spec"]
+    selector = proxies["selector"]["matchLabels"]
+    expect(selector == {"app.kubernetes.io/name": "front", "app.kubernetes.io/instance": "mail"}, f"selects {selector}")
+    expect(proxies["volumeClaimTemplates"][0]["metadata"] == {"name": "state"}, "the immutable claims have changed")
+    labels = proxies["template"]["metadata"]["labels"]
+    expect(labels.items() >= (selector | {"team": "mail", "a": "b"}).items(), f"the pods have the labels {labels}")
+    for hook in ["Pod/mail-front-check", "Pod/mail-front-test"]:
+        expect(not objects[hook]["metadata"]["labels"].items() >= selector.items(), f"{hook} counts as a proxy")
+    pod = proxies["template"]["spec"]
+    expect(f"ServiceAccount/{pod['serviceAccountName']}" in objects, "the pods' account is not made")
+    expect(pod["dnsConfig"] == OTHER_VALUES["dnsConfig"], "the pods ignore dnsConfig")
+    ports = objects["Service/mail-front"]["spec"]["ports"]
+    fixed = {port["port"]: port["nodePort"] for port in ports if "nodePort" in port}
+    expect(fixed == {993: 30043}, f"the node ports are {fixed}")
+
+
+def check_revisions() -> None:
+    objects = render(ALL_VALUES)
+    expect(objects == render(ALL_VALUES), "two renderings differ despite existing Secrets")
+    expect(pod_template(objects) == pod_template(render(f"{ALL_VALUES} --set replicas=4")), "scaling restarts the pods")
+    pinned = configuration(render(f"{ALL_VALUES} --set image.tag=1.0.0"))
+    for settings in [pinned, objects["ConfigMap/mail-homing"]["data"]["homing.toml"]]:
+        expect("backend_auto_add" not in settings, "1.0.0 gets a setting that it rejects")
+
+
+def check_pages() -> None:
+    (container,) = pod_template(render("-f values.yaml"))["spec"]["containers"]
+    expect(container["image"] == manual.IMAGE, f"the guide pushes {manual.IMAGE}, and not {container['image']}")
+    readme = Path(CHART, "README.md").read_text()
+    expect(manual.INSTALL in readme, "the README installs in another way than the guide")
+    for name in re.findall(r"^(\w+):", Path(CHART, "values.yaml").read_text(), re.MULTILINE):
+        expect(f"`{name}`" in readme, f"the README lacks the value {name}")
 
 
 def write_values() -> None:
@@ -107,3 +173,6 @@ def check_chart() -> None:
         expect_rejection(f"helm template mail {CHART} --set backends.service=dovecot --set '{values}'", error)
     check_defaults()
     check_all_values()
+    check_usual_values()
+    check_revisions()
+    check_pages()

@@ -13,11 +13,17 @@ Without an argument all phases run:
     force-delete      the same, without waiting for the old pods
     scale-proxies     to four and back, twice
     scale-backends    to three and back
+    typo              a wrong setting with and without the hook, a restart of a healthy proxy, and the way back
+    list-backend      a new entry of backends.servers joins, and a removed one stays out
+    fence             the fence command deletes the pod of a failed backend
+    reinstall         three replicas on the volumes of five, by Helm and rendered twice; scaling down; an eviction
+    released          uninstalling; an upgrade from the chart 1.0.0, and a rollback
 
 Needs root and `tests/setup.sh kubernetes`. Everything runs in namespaces of its own, for processes, mounts and the
 network, and ends with this program. The logs and mailboxes of a failed run are kept.
 
-    HOMING    the program; without it target/debug/homing
+    HOMING             the program; without it target/debug/homing
+    HOMING_RELEASED    the program 1.0.0, for the chart of that release; without it HOMING
 """
 
 import os
@@ -34,15 +40,19 @@ import cluster
 import manual
 import rendering
 import surroundings
+from changes import CHANGES
 from commands import attempt
 from compose import check_compose
 from disruptions import DISRUPTIONS, displace_a_user, run_control, run_disruption
+from images import Programs
 from installation import check_at_rest, install
+from reinstallation import REINSTALLATIONS
 from waiting import POLL_INTERVAL, Failure
 
 # The first argument of the run inside the namespaces.
 INSIDE = "--inside-namespaces"
-PHASES = ["chart", "compose", "at-rest", "control", *DISRUPTIONS]
+UNDER_LOAD = DISRUPTIONS | CHANGES
+PHASES = ["chart", "compose", "at-rest", "control", *UNDER_LOAD, *REINSTALLATIONS]
 
 
 def step(name: str, action: Callable[[], str | None]) -> None:
@@ -59,7 +69,7 @@ def keep_logs(directory: Path) -> None:
         time.sleep(POLL_INTERVAL)
 
 
-def run_phases(names: Sequence[str], program: Path, directory: Path) -> None:
+def run_phases(names: Sequence[str], programs: Programs, directory: Path) -> None:
     """Stops at the first failure, since each phase needs a healthy tier."""
     rendering.write_values()
     if "chart" in names:
@@ -67,7 +77,7 @@ def run_phases(names: Sequence[str], program: Path, directory: Path) -> None:
     if set(names) <= {"chart"}:
         return
     node = cluster.Node(directory)
-    step("cluster", partial(node.start, program))
+    step("cluster", partial(node.start, programs))
     threading.Thread(target=keep_logs, args=(directory,), daemon=True).start()
     run_in_cluster(names, directory)
     node.stop()
@@ -85,12 +95,15 @@ def run_in_cluster(names: Sequence[str], directory: Path) -> None:
     displace_a_user()
     if "control" in names:
         step("control", partial(run_control, directory))
-    for name in DISRUPTIONS:
+    for name, disruption in UNDER_LOAD.items():
         if name in names:
-            step(name, partial(run_disruption, name, directory))
+            step(name, partial(run_disruption, name, disruption, directory))
+    for name, reinstallation in REINSTALLATIONS.items():
+        if name in names:
+            step(name, partial(reinstallation, directory))
 
 
-def run_inside(names: Sequence[str], program: Path) -> None:
+def run_inside(names: Sequence[str], programs: Programs) -> None:
     """Exits with a message unless all phases pass."""
     os.umask(0o022)
     directory = Path(tempfile.mkdtemp(prefix="homing-kubernetes-", dir="/var/tmp"))
@@ -102,7 +115,7 @@ def run_inside(names: Sequence[str], program: Path) -> None:
     os.chdir(directory)
     cluster.use_programs(directory)
     try:
-        run_phases(names, program, directory)
+        run_phases(names, programs, directory)
     except Failure as failure:
         if (directory / "node/started").exists():
             attempt("kubectl describe pods --all-namespaces > logs/pods.txt")
@@ -114,6 +127,7 @@ def main() -> None:
     """Checks what the run needs, and runs itself once more in namespaces."""
     chosen = set(sys.argv[1:]) - {INSIDE}
     program = Path(os.environ.get("HOMING", "target/debug/homing")).resolve()
+    released = Path(os.environ.get("HOMING_RELEASED", program)).resolve()
     if not chosen <= set(PHASES):
         sys.exit(__doc__)
     if os.geteuid() != 0:
@@ -122,10 +136,12 @@ def main() -> None:
         sys.exit(f"{cluster.INSTALLED} is missing: run tests/setup.sh kubernetes")
     if not program.is_file():
         sys.exit(f"{program} is missing: build it, or set HOMING")
+    if not released.is_file():
+        sys.exit(f"{released} is missing: correct HOMING_RELEASED")
     if INSIDE not in sys.argv or os.getpid() != 1:
         unshare = ["unshare", "--net", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child"]
         os.execvp(unshare[0], [*unshare, sys.executable, __file__, INSIDE, *chosen])
-    run_inside(list(chosen) or PHASES, program)
+    run_inside(list(chosen) or PHASES, Programs(program, released, cluster.INSTALLED / "conda/bin/kubectl"))
 
 
 if __name__ == "__main__":

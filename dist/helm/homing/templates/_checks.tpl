@@ -18,6 +18,18 @@
 {{- fail (printf "%s.from is empty, so the NetworkPolicy admits no client: list their pods or namespaces" $name) -}}
 {{- end -}}
 {{- end -}}
+{{- if and (eq .Values.service.type "ClusterIP") .Values.service.nodePorts -}}
+{{- fail "a ClusterIP Service has no node ports: set service.type to NodePort or LoadBalancer" -}}
+{{- end -}}
+{{- $isChecked := and (eq .Values.service.type "LoadBalancer") (eq .Values.service.externalTrafficPolicy "Local") -}}
+{{- if and .Values.service.healthCheckNodePort (not $isChecked) -}}
+{{- fail "service.healthCheckNodePort needs service.type LoadBalancer and service.externalTrafficPolicy Local" -}}
+{{- end -}}
+{{- with (.Values.fenceCommand).script -}}
+{{- if not (hasPrefix "#!" .) -}}
+{{- fail "fenceCommand.script names no interpreter: begin it with #!/bin/sh" -}}
+{{- end -}}
+{{- end -}}
 {{- if and .Values.doveadm.enabled (not .Values.doveadm.passwordSecret) -}}
 {{- fail "doveadm needs a password: set doveadm.passwordSecret" -}}
 {{- end -}}
@@ -43,6 +55,47 @@ of the last release, which the StatefulSet may not have after a manual change.
 {{- if lt $ready $installed -}}
 {{- fail (printf "only %d of %d proxies are ready: add another when all have joined the ring (docs/guides/kubernetes.md, Scaling the proxies)" $ready $installed) -}}
 {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/*
+The volumes outlast `helm uninstall`, and have the voters. Three proxies of five voters would serve until one stops.
+24 is the largest number of replicas.
+*/}}
+{{- define "homing.checkVolumes" -}}
+{{- $name := include "homing.fullname" . -}}
+{{- if and .Values.fencing (not (lookup "v1" "ConfigMap" .Release.Namespace $name)) -}}
+{{- $wanted := int .Values.replicas -}}
+{{- $former := 0 -}}
+{{- $kept := list -}}
+{{- $surplus := list -}}
+{{- range $ordinal := until 24 -}}
+{{- $claim := printf "state-%s-%d" $name $ordinal -}}
+{{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim -}}
+{{- $former = add1 $ordinal -}}
+{{- if lt $ordinal $wanted }}{{ $kept = append $kept $claim }}{{ else }}{{ $surplus = append $surplus $claim }}{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- if and $kept $surplus -}}
+{{- $delete := printf "kubectl -n %s delete pvc" .Release.Namespace -}}
+{{- list
+  (printf "replicas is %d, but the volumes are those of %d proxies. The missing ones would still count as voters, so one eviction could stop all logins." $wanted $former)
+  (printf "To keep the state: install with --set replicas=%d, and remove one proxy at a time (docs/guides/kubernetes.md, Scaling the proxies)." $former)
+  (printf "If `homing proxy remove` has removed them already: %s %s" $delete (join " " $surplus))
+  (printf "To start anew, and lose users' places, home records, suspensions and bans: %s %s" $delete (concat $kept $surplus | join " "))
+  | join "\n" | fail
+-}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* All revisions share the list of the proxies, so a wrong domain in it would reach the healthy pods. */}}
+{{- define "homing.checkDomain" -}}
+{{- $name := include "homing.fullname" . -}}
+{{- $installed := lookup "v1" "ConfigMap" .Release.Namespace $name | dig "data" "proxies" "" -}}
+{{- $ready := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "status" "readyReplicas" 0 | int -}}
+{{- if and .Values.fencing $installed $ready (not (contains (printf ".%s.:" (include "homing.ringDomain" .)) $installed)) -}}
+{{- fail (printf "clusterDomain cannot change, since the voters are known by their names: keep that of %s" (splitList " " $installed | first)) -}}
 {{- end -}}
 {{- end -}}
 

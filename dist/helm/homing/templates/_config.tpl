@@ -56,6 +56,10 @@ ssl = true
   "http_tls_cert" "/etc/homing/http/tls.crt"
   "http_tls_key" "/etc/homing/http/tls.key"
 -}}
+{{- /* The targets of SRV records join without this setting, which the image 1.0.0 rejects. */ -}}
+{{- if and $backends.servers (not (regexMatch "^v?1[.]0[.]0" .Values.image.tag)) -}}
+{{- $_ := set $settings "backend_auto_add" true -}}
+{{- end -}}
 {{- if .Values.tls.secretName -}}
 {{- $_ := set $settings "ssl_server_cert_file" "/etc/homing/tls/tls.crt" -}}
 {{- $_ := set $settings "ssl_server_key_file" "/etc/homing/tls/tls.key" -}}
@@ -72,6 +76,9 @@ ssl = true
 {{- if .Values.doveadm.passwordSecret -}}
 {{- $_ := set $settings "doveadm_password_file" "/etc/homing/doveadm/password" -}}
 {{- $_ := set $settings "doveadm_backend_port" .Values.doveadm.port -}}
+{{- end -}}
+{{- if (.Values.fenceCommand).script -}}
+{{- $_ := set $settings "health_fence_command" "/etc/homing/fence-command" -}}
 {{- end -}}
 {{- range $name, $value := .Values.settings -}}
 {{- $_ := set $settings $name $value -}}

@@ -5,10 +5,7 @@ metadata:
   name: {{ include "homing.fullname" . }}
   namespace: {{ .Release.Namespace | quote }}
   labels:
-    {{- include "homing.labels" . | nindent 4 }}
-    {{- with .Values.alerts.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "homing.labelsWith" (list . .Values.alerts.labels) | nindent 4 }}
 spec:
   {{- .Files.Get "files/homing-alerts.yml" | nindent 2 }}
 {{- end }}

@@ -15,6 +15,9 @@ spec:
   {{- if ne .Values.service.type "ClusterIP" }}
   externalTrafficPolicy: {{ .Values.service.externalTrafficPolicy }}
   {{- end }}
+  {{- with .Values.service.healthCheckNodePort }}
+  healthCheckNodePort: {{ . }}
+  {{- end }}
   {{- with .Values.service.loadBalancerClass }}
   loadBalancerClass: {{ quote . }}
   {{- end }}
@@ -28,5 +31,9 @@ spec:
     {{- include "homing.selector" . | nindent 4 }}
   ports:
     {{- range $name, $port := include "homing.publicPorts" . | fromYaml }}
-    - {name: {{ $name }}, port: {{ $port }}}
+    - name: {{ $name }}
+      port: {{ $port }}
+      {{- with get ($.Values.service.nodePorts | default dict) $name }}
+      nodePort: {{ . }}
+      {{- end }}
     {{- end }}

@@ -5,8 +5,7 @@ metadata:
   name: {{ include "homing.fullname" . }}-ring
   namespace: {{ .Release.Namespace | quote }}
   labels:
-    {{- include "homing.labels" . | nindent 4 }}
-    app.kubernetes.io/component: ring
+    {{- include "homing.labelsWith" (list . (dict "app.kubernetes.io/component" "ring")) | nindent 4 }}
 spec:
   clusterIP: None
   # A proxy becomes ready only after it has found the others by these names.

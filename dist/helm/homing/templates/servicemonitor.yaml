@@ -5,10 +5,7 @@ metadata:
   name: {{ include "homing.fullname" . }}
   namespace: {{ .Release.Namespace | quote }}
   labels:
-    {{- include "homing.labels" . | nindent 4 }}
-    {{- with .Values.serviceMonitor.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "homing.labelsWith" (list . .Values.serviceMonitor.labels) | nindent 4 }}
 spec:
   # The alerts expect job="homing".
   jobLabel: app.kubernetes.io/name
@@ -29,4 +26,7 @@ spec:
       relabelings:
         # A proxy keeps its name at a new address, and so its time series.
         - {action: replace, sourceLabels: [__meta_kubernetes_pod_name], targetLabel: instance}
+        {{- if .Values.nameOverride }}
+        - {action: replace, replacement: homing, targetLabel: job}
+        {{- end }}
 {{- end }}

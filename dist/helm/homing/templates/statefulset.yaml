@@ -18,32 +18,22 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "homing.labels" . | nindent 8 }}
-        {{- with .Values.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+        {{- include "homing.labelsWith" (list . .Values.podLabels) | nindent 8 }}
       annotations:
-        checksum/config: {{ include "homing.config" . | sha256sum | quote }}
+        {{- include "homing.files" . | nindent 8 }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
-      automountServiceAccountToken: false
-      enableServiceLinks: false
+      {{- include "homing.podSettings" . | nindent 6 }}
+      {{- with include "homing.serviceAccount" . }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
+      automountServiceAccountToken: {{ (.Values.serviceAccount).automount | default false }}
       # After the preStop hook Homing needs 5 s for its last clients, and some time to save the state.
       terminationGracePeriodSeconds: {{ add .Values.shutdown.delaySeconds .Values.shutdown.sessionSeconds 20 }}
-      securityContext:
-        {{- toYaml .Values.podSecurityContext | nindent 8 }}
-      {{- with .Values.image.pullSecrets }}
-      imagePullSecrets: {{ toJson . }}
-      {{- end }}
-      {{- with .Values.priorityClassName }}
-      priorityClassName: {{ quote . }}
-      {{- end }}
-      {{- range $name := list "nodeSelector" "tolerations" "topologySpreadConstraints" }}
-      {{- with get $.Values $name }}
-      {{ $name }}: {{ toJson . }}
-      {{- end }}
+      {{- with .Values.topologySpreadConstraints }}
+      topologySpreadConstraints: {{ toJson . }}
       {{- end }}
       affinity:
         {{- $selector := dict "matchLabels" (include "homing.selector" . | fromYaml) }}
@@ -62,21 +52,13 @@ spec:
         {{- end }}
       containers:
         - name: homing
-          {{- with .Values.image }}
-          {{- $version := ternary (print "@" .digest) (print ":" (.tag | default $.Chart.AppVersion)) (ne .digest "") }}
-          image: {{ print .repository $version | quote }}
-          imagePullPolicy: {{ .pullPolicy }}
-          {{- end }}
+          {{- include "homing.containerSettings" . | nindent 10 }}
           args: [run]
           env:
-            # As --expand-env, but also for the commands of operators in the pod.
-            - name: HOMING_EXPAND_ENV
-              value: "1"
-            - name: NODE_IP
-              valueFrom: {fieldRef: {fieldPath: status.hostIP}}
-            {{- with .Values.extraEnv }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
+            # Outside the pod's revision, so that scaling restarts no proxy.
+            - name: RING_PROXIES
+              valueFrom: {configMapKeyRef: {name: {{ include "homing.fullname" . }}, key: proxies}}
+            {{- include "homing.env" . | nindent 12 }}
           ports:
             {{- range $name, $port := include "homing.publicPorts" . | fromYaml }}
             - {name: {{ $name }}, containerPort: {{ $port }}}
@@ -110,61 +92,13 @@ spec:
                 command:
                   - sh
                   - -c
-                  # -a: the mounted configuration may be that of the next version already.
                   - |
                     sleep {{ .Values.shutdown.delaySeconds }}
                     homing leave -a /run/homing/admin --gentle {{ .Values.shutdown.sessionSeconds }} --wait
-          securityContext:
-            {{- toYaml .Values.securityContext | nindent 12 }}
-          resources:
-            {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
-            - {name: config, mountPath: /etc/homing, readOnly: true}
-            - {name: state, mountPath: /var/lib/homing}
-            - {name: run, mountPath: /run/homing}
-            - {name: spool, mountPath: /var/tmp}
-            {{- with .Values.extraVolumeMounts }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
+            {{- include "homing.volumeMounts" . | nindent 12 }}
       volumes:
-        - name: config
-          projected:
-            defaultMode: 0440
-            sources:
-              - configMap:
-                  name: {{ include "homing.fullname" . }}
-                  items: [{key: homing.toml, path: homing.toml}]
-              - secret:
-                  name: {{ include "homing.ringSecret" . | quote }}
-                  items: [{key: secret, path: ring/secret}]
-              - secret:
-                  name: {{ include "homing.httpSecret" . | quote }}
-                  items:
-                    - {key: tokens, path: http/tokens}
-                    - {key: tls.crt, path: http/tls.crt}
-                    - {key: tls.key, path: http/tls.key}
-              {{- with .Values.tls.secretName }}
-              - secret:
-                  name: {{ quote . }}
-                  items: [{key: tls.crt, path: tls/tls.crt}, {key: tls.key, path: tls/tls.key}]
-              {{- end }}
-              {{- with include "homing.backendCaSecret" . }}
-              - secret:
-                  name: {{ quote . }}
-                  items: [{key: ca.crt, path: backend-ca/ca.crt}]
-              {{- end }}
-              {{- with .Values.doveadm.passwordSecret }}
-              - secret:
-                  name: {{ quote . }}
-                  items: [{key: password, path: doveadm/password}]
-              {{- end }}
-        - name: run
-          emptyDir: {medium: Memory, sizeLimit: 1Mi}
-        - name: spool
-          emptyDir: {}
-        {{- with .Values.extraVolumes }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+        {{- include "homing.volumes" . | nindent 8 }}
   volumeClaimTemplates:
     - apiVersion: v1
       kind: PersistentVolumeClaim
