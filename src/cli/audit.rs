@@ -10,15 +10,15 @@ use ipnet::IpNet;
 use crate::shell;
 use homing_daemon::start::faults::{programs, unprivileged_user};
 use homing_os::container;
-use homing_proxy::certificate_files::{self, Content};
+use homing_proxy::certificate_files;
 use homing_settings::mail::{asks_dovecot, serves_mail, serves_only_mail};
 use homing_settings::mail_auth::{AuthServerAddress, MailAuth, without_query};
 use homing_settings::user_map::{SocketmapAddress, UserMapSource};
 use homing_settings::{
-    BackendTls, CheckTls, Clients, Config, FlushUri, ListenAddress, Listener, ListenerKind,
-    place_text,
+    BackendTls, Certificate, CheckTls, Clients, Config, FlushUri, ListenAddress, Listener,
+    ListenerKind, place_text,
 };
-use homing_tls::chain::CertificateFacts;
+use homing_tls::skim::Skimmer;
 use homing_tls::trust::read_secret;
 use homing_wire::secret_file;
 
@@ -61,8 +61,7 @@ pub(super) fn audit(config: &Config, file: &Path) -> Vec<Finding> {
     }
     of_checks(config, &mut findings);
     of_services(config, &mut findings);
-    let pairs = certificate_files::read(&config.server_certificates());
-    of_certificates(&pairs, &mut findings);
+    let pairs = of_certificates(config, &mut findings);
     of_files(config, file, &pairs, &mut findings);
     of_secrets(config, &mut findings);
     findings.0
@@ -300,12 +299,20 @@ fn of_services(config: &Config, findings: &mut Findings) {
     }
 }
 
-fn of_certificates(pairs: &[Content], findings: &mut Findings) {
-    for content in pairs {
-        let chain = content.chain().ok();
-        let own = chain.as_ref().and_then(|chain| chain.path.first());
+/// Returns the files of all certificates for clients.
+fn of_certificates(config: &Config, findings: &mut Findings) -> Vec<Certificate> {
+    let mut pairs = Vec::new();
+    let mut skimmer = Skimmer::default();
+    for content in config
+        .server_certificates()
+        .iter()
+        .flat_map(certificate_files::read)
+    {
+        pairs.push(content.pair.clone());
+        let outline = content.skim(&mut skimmer).ok();
+        let own = outline.as_ref().and_then(|outline| outline.path.first());
         findings.add(
-            own.is_some_and(CertificateFacts::is_self_issued),
+            own.is_some_and(|own| own.is_self_issued()),
             format!(
                 "{} is self-signed: clients cannot tell this proxy from a man in the middle",
                 content.pair.cert.display()
@@ -313,6 +320,7 @@ fn of_certificates(pairs: &[Content], findings: &mut Findings) {
             "ssl_server_cert_file = \"/etc/homing/mail.pem\", with a certificate from a CA that the clients trust",
         );
     }
+    pairs
 }
 
 /// The general configuration, and that of each tag with settings of its own.
@@ -341,7 +349,7 @@ fn password_files(config: &Config) -> BTreeSet<PathBuf> {
 }
 
 /// `pairs`: the certificates for clients.
-fn secret_files(config: &Config, pairs: &[Content]) -> BTreeSet<PathBuf> {
+fn secret_files(config: &Config, pairs: &[Certificate]) -> BTreeSet<PathBuf> {
     let backends = with_tags(config).map(|own| own.certificate_for_backends().map(|it| it.key));
     let single = [
         config.ring_tls().map(|it| it.key),
@@ -350,7 +358,7 @@ fn secret_files(config: &Config, pairs: &[Content]) -> BTreeSet<PathBuf> {
         config.mail_auth_header_file.clone(),
     ];
     let others = single.into_iter().chain(backends).flatten();
-    let keys = pairs.iter().map(|it| it.pair.key.clone());
+    let keys = pairs.iter().map(|pair| pair.key.clone());
     keys.chain(others).chain(password_files(config)).collect()
 }
 
@@ -404,7 +412,7 @@ fn of_secrets(config: &Config, findings: &mut Findings) {
 }
 
 /// Files and programs that anyone may read, and on whose content Homing relies.
-fn trusted_files(config: &Config, pairs: &[Content]) -> BTreeSet<PathBuf> {
+fn trusted_files(config: &Config, pairs: &[Certificate]) -> BTreeSet<PathBuf> {
     let backends = with_tags(config).flat_map(|own| {
         let dir = own.ssl_client_ca_dir;
         let entries = dir.iter().flat_map(fs::read_dir).flatten().flatten();
@@ -428,7 +436,7 @@ fn trusted_files(config: &Config, pairs: &[Content]) -> BTreeSet<PathBuf> {
         map,
     ];
     let others = single.into_iter().chain(backends).chain(checks).flatten();
-    let certificates = pairs.iter().map(|it| it.pair.cert.clone());
+    let certificates = pairs.iter().map(|pair| pair.cert.clone());
     let programs = programs(config).map(|(_, program)| program.to_owned());
     certificates.chain(others).chain(programs).collect()
 }
@@ -488,7 +496,7 @@ fn open_directories(file: &Path) -> Vec<PathBuf> {
     open.flat_map(fs::canonicalize).collect()
 }
 
-fn of_files(config: &Config, file: &Path, pairs: &[Content], findings: &mut Findings) {
+fn of_files(config: &Config, file: &Path, pairs: &[Certificate], findings: &mut Findings) {
     let mut secrets = secret_files(config, pairs);
     if has_auth_server_key(config, file) {
         secrets.insert(file.to_owned());

@@ -103,6 +103,7 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
         to_make: (!args.dovecot_service).then_some(&settings.listeners),
         who: who.as_ref(),
         begins: true,
+        reads_certificates: true,
     });
     warnings.iter().for_each(|it| warn(it));
     if lacks_decision_on_domains(&settings) {

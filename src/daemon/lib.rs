@@ -5,6 +5,7 @@
 //! | [`start`], [`preflight`] | from a configuration file to running threads |
 //! | [`control`], `tasks`, [`signals`], [`watchdog`] | the thread that starts, reloads and ends all others |
 //! | [`keeper`], [`sockets`] | listeners, and the process that makes them |
+//! | `certificates` | loads those for mail clients through the keeper, and follows their changes |
 //! | [`upgrade`] | an upgrade |
 //! | [`systemd`], [`dovecot_master`] | service managers |
 //! | [`log_queue`], `text_log`, [`journal`], [`dovecot_log`], [`console`] | the log, and messages before it is open |
@@ -14,6 +15,7 @@
 #[macro_use]
 pub mod console;
 
+mod certificates;
 pub mod control;
 pub mod doveconf;
 pub mod dovecot_log;

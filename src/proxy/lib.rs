@@ -95,7 +95,6 @@ use parking_lot::Mutex;
 use socket2::SockRef;
 
 use crate::limits::session_limit::SessionLimit;
-use crate::tls::certificate_files::Content;
 use backend::kicks::DoveadmAccess;
 use config::{ProxyFiles, RestoredServices, ServiceBuilder, SetupError};
 use homing_core::Mono;
@@ -105,7 +104,7 @@ use homing_os::process_channel::Channel;
 use homing_os::threads::{self, Cpus};
 use homing_os::{clock, driver, tcp};
 use homing_settings::bound_listener::{self, BoundListener};
-use homing_settings::{Certificate, Config, ListenerKind, SharedConfig};
+use homing_settings::{Config, ListenerKind, SharedConfig};
 use homing_user_table::UserTable;
 use homing_wire::upgrade_state::{Leave, RawSection, SectionWriter, Stage, Transfer};
 use listen::listeners::Listeners;
@@ -117,7 +116,7 @@ use registry::CommandSender;
 use thread::balance::Balance;
 use thread_link::ThreadLink;
 use tls::certificates::Certificates;
-use tls::watch::Reporter;
+use tls::resolver::Resolver;
 use upgrade::PredecessorSessions;
 use worker::Worker;
 
@@ -163,7 +162,7 @@ pub struct MailThreads {
     listeners: Option<Arc<Listeners>>,
     probes: Mutex<Option<ProbeThreads>>,
     threads: Mutex<Vec<JoinHandle<()>>>,
-    certificates: Option<Arc<Certificates>>,
+    certificates: Option<Arc<Resolver>>,
     config: SharedConfig,
     template: Arc<Template>,
     /// The link of the thread for the sessions of the process before this one.
@@ -211,6 +210,7 @@ impl MailThreads {
                 .set_name_rules(services.names.clone(), &template);
             proxy.brute_force.attach(&services.penalties);
             relay::FOUND_BY_SWEEP.publish();
+            tls::keys::LOADS.publish();
         }
         let limit = services.as_ref().map(|it| it.limit);
         let (mailboxes, threads) = start_workers(&link, limit, user_table, spawn)?;
@@ -311,38 +311,12 @@ impl MailThreads {
         Liveness(self.listeners.clone())
     }
 
-    /// The files of certificates; empty: there are none.
-    pub fn certificate_files(&self) -> &[Certificate] {
-        self.certificates.as_ref().map_or(&[], |it| it.pairs())
-    }
-
-    /// The files were read, for the first time or since they have changed.
-    pub fn renew_certificates(&self, contents: Vec<Content>) {
-        if let Some(certificates) = &self.certificates {
-            certificates.renew(contents);
-            self.check_certificates();
-        }
-    }
-
-    /// A file whose good certificate only this process still has, and what is wrong with it.
-    pub fn unusable_renewal(&self) -> Option<(std::path::PathBuf, String)> {
-        self.certificates.as_ref()?.unusable_renewal()
-    }
-
-    /// Brings the status of the certificates up to date, and logs new warnings.
-    pub fn check_certificates(&self) {
-        let shown = &self.link.proxy.tls.certificates;
-        if let Some(status) = self
-            .certificates
-            .as_ref()
-            .and_then(|it| it.status(&shown.load()))
-        {
-            self.link
-                .proxy
-                .tls
-                .watch
-                .report(Reporter::MailFiles, status.most_urgent());
-            shown.store(Arc::new(status));
+    /// Shows clients the configured certificates in place of the self-signed one. Only the first call counts.
+    pub fn serve_certificates(&self, certificates: &Certificates) {
+        if let Some(resolver) = &self.certificates {
+            resolver
+                .configured
+                .get_or_init(|| Arc::clone(certificates.set()));
         }
     }
 
@@ -351,8 +325,13 @@ impl MailThreads {
     /// # Errors
     /// As [`tls::check_suites`].
     pub fn check_suites(&self, config: &Config) -> Result<(), SetupError> {
-        let check = |it: &Arc<Certificates>| tls::check_suites(config, &it.in_use());
-        self.certificates.as_ref().map_or(Ok(()), check)
+        let Some(resolver) = &self.certificates else {
+            return Ok(());
+        };
+        match resolver.configured.get() {
+            Some(set) => tls::check_suites(config, &set.read()),
+            None => tls::check_suites(config, &resolver.self_signed),
+        }
     }
 
     /// Serves new connections by `config`, which a reload has put in force, and by the files that it names.

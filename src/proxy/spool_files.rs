@@ -224,7 +224,8 @@ fn append(file: Entry<'_, u64, File>, directory: &Path, pieces: &[Vec<u8>]) -> i
     Ok(pieces.iter().map(Vec::len).sum())
 }
 
-fn unnamed_file(directory: &Path) -> io::Result<File> {
+/// Makes a file that vanishes when it is closed.
+pub(crate) fn unnamed_file(directory: &Path) -> io::Result<File> {
     let mut options = OpenOptions::new();
     options.read(true).write(true).mode(0o600);
     match options

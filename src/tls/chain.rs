@@ -56,9 +56,9 @@ pub struct CertificateFacts {
     pub not_after: u64,
     /// The certificate says where its issuer is published, as those of public CAs do.
     pub names_issuer_url: bool,
-    public_key: Vec<u8>,
-    key_id: Option<Vec<u8>>,
-    issuer_key_id: Option<Vec<u8>>,
+    pub(crate) public_key: Vec<u8>,
+    pub(crate) key_id: Option<Vec<u8>>,
+    pub(crate) issuer_key_id: Option<Vec<u8>>,
 }
 
 impl CertificateFacts {

@@ -8,7 +8,7 @@
 //! | [`key_exchange`], `p521`, `key_schedule` | which group and which library a TLS handshake uses; its HKDF |
 //! | [`trust`], `verifier`, `odd_keys` | whose certificates are right |
 //! | [`client_chain`], `client_identity` | whether a client's certificate is valid, and what it says |
-//! | [`pem`], [`chain`] | certificates and keys in files; a server's chain |
+//! | [`pem`], [`chain`], [`skim`] | certificates and keys in files; a server's chain, with and without its key |
 //! | [`expiry`], [`inspection`] | when a chain expires; the handshake of a check, which finds that out |
 
 pub mod chain;
@@ -22,6 +22,7 @@ mod odd_keys;
 mod p521;
 pub mod pem;
 mod records;
+pub mod skim;
 mod stream;
 mod tls;
 mod tls_failure;

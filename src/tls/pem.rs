@@ -216,13 +216,13 @@ fn der_items(file: &[u8]) -> Vec<Item> {
 }
 
 /// The complete DER values at the start, each with its header.
-fn values(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub(crate) fn values(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut reader = SliceReader::new(bytes).ok();
     std::iter::from_fn(move || reader.as_mut()?.tlv_bytes().ok())
 }
 
 /// What follows the header of a SEQUENCE. Empty for any other value.
-fn content(value: &[u8]) -> &[u8] {
+pub(crate) fn content(value: &[u8]) -> &[u8] {
     match value {
         [SEQUENCE, ..0x80, rest @ ..] => rest,
         [SEQUENCE, long, rest @ ..] => rest.get(usize::from(long & 0x7f)..).unwrap_or_default(),

@@ -1,5 +1,7 @@
 //! One connection: a socket of a driver, and TLS if it has any.
 
+use std::ops::ControlFlow;
+
 use std::net::Shutdown;
 
 use homing_wire::time::Mono;
@@ -171,6 +173,30 @@ impl Stream {
     /// Why TLS has failed.
     pub fn open_kept(&mut self, bytes: &[u8], io: &mut dyn Driver) -> Result<Secret, TlsError> {
         self.open_handshake(bytes, io, |_| {})
+    }
+
+    /// As [`Stream::open_kept`], for a ClientHello. If that fails and `obstacle` names a passing cause, nothing is sent,
+    /// and the stream is as before [`Stream::begin_tls`]. The same bytes can then be answered later.
+    pub fn open_hello<T>(
+        &mut self,
+        hello: &[u8],
+        io: &mut dyn Driver,
+        obstacle: impl FnOnce() -> Option<T>,
+    ) -> ControlFlow<T, Result<Secret, TlsError>> {
+        let Some(tls) = &mut self.tls else {
+            return ControlFlow::Continue(Ok(Secret::default()));
+        };
+        let mut hello = Secret::new(hello.to_vec());
+        let mut answer = Secret::default();
+        let opened = tls.open(&mut hello, &mut answer).map(Plain::into_owned);
+        if opened.is_err()
+            && let Some(obstacle) = obstacle()
+        {
+            self.tls = None;
+            return ControlFlow::Break(obstacle);
+        }
+        self.answer(answer, io);
+        ControlFlow::Continue(opened)
     }
 
     /// As [`Stream::open_kept`]. `inspect` sees the connection after these bytes, before the record layer takes over.

@@ -51,7 +51,14 @@ pub fn read_secret(file: &Path) -> Result<Secret, TrustFileError> {
 /// # Errors
 /// The file cannot be read, or is too long.
 pub fn read_bytes(file: &Path, limit: usize) -> Result<Secret, TrustFileError> {
-    let file = File::open(file)?;
+    read_opened(File::open(file)?, limit)
+}
+
+/// As [`read_bytes`], for a file that is open.
+///
+/// # Errors
+/// The file cannot be read, or has more than `limit` bytes.
+pub fn read_opened(file: File, limit: usize) -> Result<Secret, TrustFileError> {
     let about = file.metadata()?;
     let size = match about.is_file() {
         true => about.len().min(limit as u64) as usize,

@@ -13,8 +13,6 @@ use homing_settings::mail::serves_mail;
 
 /// Failures, and deliveries, that a report has.
 const RECENT: usize = 20;
-/// Certificates for mail clients that are offered to a report. It has room for fewer, and a hoster may have 100,000.
-const MAIL_CERTIFICATES: usize = 4096;
 
 /// Waits for the ring thread, so it is not for the admin thread.
 pub(super) fn make(daemon: &DaemonHandles) -> ProxyReport {
@@ -106,11 +104,7 @@ fn certificates(daemon: &DaemonHandles) -> Vec<CertificateRow> {
     let watched = daemon.mail.tls.watch.list();
     let status = daemon.mail.tls.certificates.load();
     let of_site = Vec::from_iter(watched.iter().filter(is_of_site));
-    let others = status
-        .files
-        .iter()
-        .take(MAIL_CERTIFICATES)
-        .filter(|one| !of_site.contains(one));
+    let others = status.files.iter().filter(|one| !of_site.contains(one));
     of_site
         .iter()
         .copied()

@@ -10,8 +10,7 @@ use homing_api::verdict::{
 use homing_core::availability::{CertificateDefect, CertificateWarning};
 use homing_core::ring::RingView;
 use homing_core::snapshot::{BackendView, Snapshot};
-use homing_os::clock;
-use homing_proxy::certificates::CertificateStatus;
+use homing_proxy::tls::certificate_set::CertificateStatus;
 use homing_proxy::tls::status::{CheckedService, FaultKind, TlsFault, TlsStatus};
 use homing_proxy::tls::watch::{CertificateInUse, Impact, Purpose};
 use homing_settings::mail_auth::{AuthServerAddress, MailAuth};
@@ -76,7 +75,7 @@ fn certificates(tls: &TlsStatus) -> Vec<WatchedCertificate> {
 
 /// One entry that is a risk, if the certificates of many customers are overdue.
 fn stalled_renewals(status: &CertificateStatus) -> Option<WatchedCertificate> {
-    let overdue = status.stalled_renewals(clock::real())?;
+    let overdue = status.stalled_renewals?;
     let first = status
         .files
         .iter()
@@ -140,7 +139,9 @@ fn of_warning(
         CertificateDefect::ExpiredCrl { .. } => CertificateUse::Trusted,
         _ if !site_files.contains(Path::new(&warning.file)) => CertificateUse::Customer,
         // Clients still get the earlier certificate, until a restart.
-        CertificateDefect::Renewal { .. } => CertificateUse::Internal,
+        CertificateDefect::Renewal { .. } | CertificateDefect::Unusable { .. } => {
+            CertificateUse::Internal
+        }
         CertificateDefect::NotYetValid { .. } | CertificateDefect::MissingIssuer { .. } => {
             CertificateUse::Mail
         }

@@ -51,6 +51,12 @@ pub enum CertificateDefect {
         /// When the earlier one expires.
         until: String,
     },
+    /// The file gives no certificate, and there is no earlier one.
+    #[error("it is not served: {why}")]
+    Unusable {
+        /// What is wrong with the file.
+        why: String,
+    },
 }
 
 fn or_it(issuer: Option<&str>) -> String {
@@ -72,7 +78,7 @@ impl CertificateDefect {
             | CertificateDefect::NotYetValid { .. }
             | CertificateDefect::ExpiredCrl { .. } => true,
             CertificateDefect::MissingIssuer { is_certain, .. } => *is_certain,
-            CertificateDefect::Renewal { .. } => false,
+            CertificateDefect::Renewal { .. } | CertificateDefect::Unusable { .. } => false,
         }
     }
 }

@@ -1,61 +1,83 @@
-//! Certificates for mail clients: the keeper reads them at the start, and whenever they have changed.
+//! Starts the thread for the certificates of mail clients, and asks an older keeper for their changes.
 
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
-use super::Shared;
-use crate::keeper::{KeeperEvent, read_certificates};
-use crate::tasks::sleep;
-use homing_proxy::certificate_files;
+use crossbeam::channel::Sender;
 
-/// How often the keeper is asked for news.
+use super::Shared;
+use crate::certificates::{CertificateLoader, log_failure};
+use crate::keeper::{KeeperEvent, Scope};
+use crate::tasks::sleep;
+
+/// How often an older keeper is asked for news.
 const PAUSE: Duration = Duration::from_secs(5);
 
+/// Control's end of the thread `certificates`, which ends when this is dropped.
+pub(super) struct CertificateThread {
+    files: Sender<OwnedFd>,
+    has_scanner: bool,
+}
+
 impl Shared {
-    /// Before the first client comes. Returns `events`, and what else the keeper says meanwhile.
-    pub(super) fn first_certificates(&self, mut events: Vec<KeeperEvent>) -> Vec<KeeperEvent> {
-        let files = self.mail.certificate_files();
-        if files.is_empty() {
-            return events;
-        }
-        let keeper = self.keeper.borrow();
-        match keeper.as_ref().and_then(|keeper| keeper.files(&mut events)) {
-            Some(fd) => self.new_certificates(fd),
-            // An older keeper knows nothing of them.
-            None => {
-                let contents = certificate_files::read(files);
-                self.mail.renew_certificates(contents);
+    /// Call it before the first client comes. What else the keeper says meanwhile is added to `events`.
+    pub(super) fn serve_certificates(
+        &self,
+        mut loader: CertificateLoader,
+        events: &mut Vec<KeeperEvent>,
+    ) {
+        if let Some(keeper) = &*self.keeper.borrow() {
+            keeper.follow_settings();
+            // The oldest programs pass the keeper's socket only with the commit.
+            if !loader.is_loaded()
+                && let Err(error) = loader.load_from(keeper.as_fd(), Scope::Current)
+            {
+                log_failure(&error);
+            }
+            if !loader.is_loaded()
+                && let Some(files) = keeper.files(events)
+            {
+                loader.take_files(files);
+            } else if !loader.has_scanner() {
+                // The process before this one may have taken the news of a change since the preview.
+                keeper.ask_for_files(false);
             }
         }
-        events
+        if !loader.is_loaded()
+            && let Err(error) = loader.load_directly()
+        {
+            tracing::error!("certificates for mail clients cannot be read: {error}");
+        }
+        let has_scanner = loader.has_scanner();
+        match loader.start(&self.mail, Arc::clone(&self.own)) {
+            Ok(files) => {
+                *self.certificates.borrow_mut() = Some(CertificateThread { files, has_scanner })
+            }
+            Err(error) => tracing::error!(
+                "renewed certificates need a restart: cannot create a thread: {error}"
+            ),
+        }
     }
 
-    /// The keeper has read the files.
-    pub(super) fn new_certificates(&self, fd: OwnedFd) {
-        match read_certificates(fd) {
-            Ok(Some(contents)) => {
-                for pair in certificate_files::missing(self.mail.certificate_files(), &contents) {
-                    let (cert, key) = (pair.cert.display(), pair.key.display());
-                    tracing::error!(
-                        "clients do not see {cert} with {key}: the keeper process uses the earlier configuration, \
-                         because the file is writable by others than root, or the keeper is an older version: restart Homing"
-                    );
-                }
-                self.mail.renew_certificates(contents);
-            }
-            Ok(None) => {
-                tracing::error!("the keeper process has sent no certificates: restart Homing")
-            }
-            Err(error) => tracing::error!("certificates cannot be read from the keeper: {error}"),
+    /// Passes on the files that the keeper has read.
+    pub(super) fn new_certificates(&self, files: OwnedFd) {
+        if let Some(thread) = &*self.certificates.borrow() {
+            // The thread lives as long as its sender.
+            let _ = thread.files.send(files);
         }
     }
 
-    /// Asks for news, until the end.
+    /// Asks a keeper without a scanner for news, until the end.
     pub(super) async fn watch_certificates(self: Rc<Self>) {
-        while !self.stop.get() && !self.mail.certificate_files().is_empty() {
+        while self
+            .certificates
+            .borrow()
+            .as_ref()
+            .is_some_and(|thread| !thread.has_scanner)
+        {
             sleep(PAUSE).await;
-            self.mail.check_certificates();
             if let Some(keeper) = &*self.keeper.borrow() {
                 keeper.ask_for_files(true);
             }

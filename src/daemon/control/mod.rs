@@ -51,6 +51,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use nix::errno::Errno;
 
+use super::certificates::CertificateLoader;
 use super::dovecot_master::StatusReporter;
 use super::keeper::{Keeper, KeeperEvent};
 use super::signals::{ControlSource, Notice};
@@ -122,6 +123,8 @@ pub struct Origin {
     pub source: ControlSource,
     /// The process that makes listeners; `None` when they were all handed over.
     pub keeper: Option<Keeper>,
+    /// The certificates for mail clients; `None`: the settings name none.
+    pub certificates: Option<CertificateLoader>,
     /// The listeners given to the keeper, in its order.
     pub kept: Vec<Listener>,
     /// The keeper's results for the listeners in `kept`.
@@ -220,6 +223,7 @@ struct Shared {
     user_map: Arc<UserMapLoader>,
     /// Never borrowed across an await.
     keeper: RefCell<Option<Keeper>>,
+    certificates: RefCell<Option<certificates::CertificateThread>>,
     kept: Vec<Listener>,
     default_admin: Option<DefaultAdmin>,
     stop: Cell<bool>,
@@ -300,6 +304,7 @@ pub fn run(control: Control) -> Result<(), ControlError> {
         own: handles.own,
         user_map: handles.user_map,
         keeper: RefCell::new(origin.keeper.take()),
+        certificates: RefCell::default(),
         kept: std::mem::take(&mut origin.kept),
         default_admin: origin.default_admin.take(),
         stop: Cell::new(false),
@@ -326,11 +331,13 @@ fn serve(shared: Shared, tasks: Tasks, origin: Origin, reload: Reload) -> Result
         shared.http.advance(Phase::Serving);
     }
     shared.look_for_predecessor();
-    let made = match origin.change {
+    let mut made = match origin.change {
         Some(change) => change.commit(shared.keeper.borrow().as_ref(), origin.made, &mut relays),
         None => origin.made,
     };
-    let made = shared.first_certificates(made);
+    if let Some(loader) = origin.certificates {
+        shared.serve_certificates(loader, &mut made);
+    }
     shared.begin_listening(made, origin.handed, &relays);
     if let Some(fd) = origin.default_admin_fd {
         shared.listen_on_default_admin(fd);
@@ -506,6 +513,7 @@ async fn look_after(
         shared.dismiss_clients(&mut inputs.source).await;
     }
     shared.stop.set(true);
+    shared.certificates.take();
     let Some((successor, how)) = successor.zip(inputs.succession.as_ref()) else {
         shared.end(under_master);
         return Ok(());

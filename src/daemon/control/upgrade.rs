@@ -119,9 +119,15 @@ impl Shared {
         reload: &Reload,
         source: &mut ControlSource,
     ) -> Result<Successor, UpgradeError> {
-        if let Some((file, why)) = self.mail.unusable_renewal()
-            && homing_settings::certificates(&how.config_file)
-                .is_some_and(|pairs| pairs == self.mail.certificate_files())
+        let unusable_renewal = self.own.tls.certificates.load().unusable_renewal.clone();
+        let in_use = self
+            .lookups
+            .user_table()
+            .config()
+            .current()
+            .server_certificates();
+        if let Some((file, why)) = unusable_renewal
+            && homing_settings::certificates(&how.config_file).is_some_and(|pairs| pairs == in_use)
         {
             return Err(UpgradeError::Certificate { file, why });
         }

@@ -62,6 +62,7 @@ impl Shared {
             admin: _,
             transferred_operators: _,
             keeper: _,
+            certificates: _,
             kept: _,
             held: _,
             places: _,

@@ -7,22 +7,41 @@ use std::io::{self, Read as _, Seek as _, Write as _};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+use std::thread::JoinHandle;
 
 use nix::errno::Errno;
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::unistd::geteuid;
+use socket2::Type;
 
-use super::is_packet_socket;
 use super::messages::{FILES, Readable, send};
+use super::{is_packet_socket, is_unix_socket};
 use homing_mail::Secret;
+use homing_os::threads::{self, Cpus};
 use homing_proxy::certificate_files::{self, Content, Mark};
+use homing_proxy::tls::scanner;
 use homing_settings as settings;
+
+/// Most certificates of a pattern that a message with all files holds, as older versions send and expect it.
+pub const MAX_SENT_AT_ONCE: usize = 10_000;
+/// Most scanners at a time. An upgrade needs two, and that of a process that has left ends within seconds.
+const MAX_SCANNERS: usize = 16;
+
+/// Which files a scanner reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// The files of the main process that serves.
+    Current,
+    /// The files that the configuration names now, if the keeper trusts it: for a process that takes over.
+    Next,
+}
 
 /// The certificates and keys that the keeper reads for the main process.
 pub(super) struct Files {
     readable: Readable,
     /// The files as the main process knows them.
     last_sent: Vec<Mark>,
+    scanners: Vec<JoinHandle<()>>,
 }
 
 impl Files {
@@ -30,6 +49,7 @@ impl Files {
         Files {
             readable,
             last_sent: Vec::new(),
+            scanners: Vec::new(),
         }
     }
 
@@ -44,6 +64,21 @@ impl Files {
     pub fn trusted_settings(&self) -> Option<&Path> {
         let settings = self.readable.settings.as_deref();
         settings.filter(|file| !geteuid().is_root() || is_roots(file))
+    }
+
+    /// Starts a scanner that reports to `socket`. A refusal closes the socket.
+    pub fn scan(&mut self, scope: Scope, socket: OwnedFd) {
+        self.scanners.retain(|scanner| !scanner.is_finished());
+        if self.scanners.len() >= MAX_SCANNERS || !is_unix_socket(socket.as_fd(), Type::STREAM) {
+            return;
+        }
+        let file = self.trusted_settings().filter(|_| scope == Scope::Next);
+        let pairs = file
+            .and_then(settings::certificates)
+            .unwrap_or_else(|| self.readable.certificate.clone());
+        let scan = move || scanner::run(&pairs, socket.into());
+        self.scanners
+            .extend(threads::spawn("scanner", Cpus::All, scan));
     }
 
     /// Sends what is in them; with `only_news` nothing if none has changed.
@@ -69,7 +104,11 @@ impl Files {
 }
 
 fn send_contents(pairs: &[settings::Certificate], to: BorrowedFd<'_>) -> io::Result<()> {
-    let contents = certificate_files::read(pairs);
+    let contents = Vec::from_iter(
+        pairs
+            .iter()
+            .flat_map(|pair| certificate_files::read(pair).take(MAX_SENT_AT_ONCE)),
+    );
     // Larger than a packet, and in nobody's file system.
     let file = memfd_create("certificates", MFdFlags::MFD_CLOEXEC)?;
     let mut file = File::from(file);

@@ -8,6 +8,9 @@
 //! has the keeper look which files the settings name by then. A keeper that does not know a word is silent, and none
 //! says anything unasked: either process may be older than the other.
 //!
+//! `scan` or `scan next`, with a stream socket, starts a [`homing_proxy::tls::scanner`] there. Only older main
+//! processes still ask such a keeper for `files`. A keeper that does not know `scan` closes the socket.
+//!
 //! `change`, LF and the listeners as TOML, with a socket, asks for another list. The answer comes at that socket:
 //! `done`, with a `problem` before it if the keeper refuses. `commit` there puts the list in force, and is answered as
 //! the first list was. A keeper that does not know `change` closes the socket.
@@ -143,6 +146,12 @@ pub(super) const SETTINGS: &str = "settings";
 
 /// Asks what is in the files that the settings name now. The answer goes to the socket that comes with the question.
 pub(super) const PREVIEW: &str = "preview";
+
+/// Asks for a scanner of the readable files, at the socket that comes with the question.
+pub(super) const SCAN: &str = "scan";
+
+/// As [`SCAN`], for the files that would be readable after [`SETTINGS`].
+pub(super) const SCAN_NEXT: &str = "scan next";
 
 /// Stands before another list of listeners.
 pub(super) const CHANGE: &str = "change\n";

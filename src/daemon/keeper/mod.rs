@@ -53,10 +53,10 @@ use super::systemd;
 use homing_os::io::wait;
 use homing_settings::{Listener, MAX_LISTENERS};
 
-pub use files::read_certificates;
+pub use files::{MAX_SENT_AT_ONCE, Scope, read_certificates};
 pub use messages::Readable;
 pub use process::run;
-pub use request::{ChangeError, PreparedChange, preview_certificates};
+pub use request::{ChangeError, PreparedChange, preview_certificates, scan_certificates};
 pub use rescue::rescue;
 pub use store::is_stored;
 
@@ -221,13 +221,17 @@ impl Keeper {
         let _ = messages::send(self.as_fd(), word.as_bytes(), &[]);
     }
 
+    /// Has a keeper that was taken over look which files the configuration names now.
+    pub fn follow_settings(&self) {
+        if self.child.is_none() {
+            // One that takes nothing now is gone.
+            let _ = messages::send(self.as_fd(), messages::SETTINGS.as_bytes(), &[]);
+        }
+    }
+
     /// Asks for what is in the files of certificates, and waits for the answer; for start-up only. What else the keeper
     /// says goes to `others`. `None`: it does not answer within five seconds.
     pub fn files(&self, others: &mut Vec<KeeperEvent>) -> Option<OwnedFd> {
-        if self.child.is_none() {
-            // It knows the files of settings that another process had. One that takes nothing now is gone, or answers later.
-            let _ = messages::send(self.as_fd(), messages::SETTINGS.as_bytes(), &[]);
-        }
         self.ask_for_files(false);
         for _ in 0..LISTENER_LIMIT {
             match self.recv().ok()? {
@@ -283,9 +287,13 @@ fn socket_pair() -> Result<(OwnedFd, OwnedFd), Errno> {
 
 /// Whether it is of the kind that [`socket_pair`] makes. Root writes to nothing else that it is given.
 fn is_packet_socket(fd: BorrowedFd<'_>) -> bool {
+    is_unix_socket(fd, Type::SEQPACKET)
+}
+
+fn is_unix_socket(fd: BorrowedFd<'_>, wanted: Type) -> bool {
     let socket = SockRef::from(&fd);
     socket.domain().is_ok_and(|domain| domain == Domain::UNIX)
-        && socket.r#type().is_ok_and(|kind| kind == Type::SEQPACKET)
+        && socket.r#type().is_ok_and(|kind| kind == wanted)
 }
 
 fn next_event(socket: BorrowedFd<'_>) -> Result<Option<KeeperEvent>, KeeperError> {

@@ -1,4 +1,4 @@
-//! The keeper process: one thread, one poll loop, a bounded list.
+//! The keeper process: one poll loop, and a bounded list. Only scanners of certificates have threads of their own.
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
@@ -12,13 +12,13 @@ use nix::sys::socket::{Shutdown, shutdown};
 use super::change::PendingChange;
 use super::files::Files;
 use super::messages::{
-    CHANGE, FILES, NEW_FILES, PREVIEW, Readable, SETTINGS, decode_listeners, decode_readable,
-    receive,
+    CHANGE, FILES, NEW_FILES, PREVIEW, Readable, SCAN, SCAN_NEXT, SETTINGS, decode_listeners,
+    decode_readable, receive,
 };
 use super::slot::{self, Slot};
 use super::store::{self, Stored};
 use super::watch::Watch;
-use super::{LISTENER_LIMIT, confine};
+use super::{LISTENER_LIMIT, Scope, confine};
 use crate::preflight::Exit;
 use homing_settings::Listener;
 
@@ -97,6 +97,12 @@ fn serve(main: BorrowedFd<'_>, slots: &mut Vec<Slot>, watch: &mut Option<Watch>,
         }
         match wait(main, change.as_ref(), watch.as_ref()) {
             Woken::Request(text, Some(socket)) if text == PREVIEW => files.preview(socket.as_fd()),
+            Woken::Request(text, Some(socket)) if text == SCAN => {
+                files.scan(Scope::Current, socket)
+            }
+            Woken::Request(text, Some(socket)) if text == SCAN_NEXT => {
+                files.scan(Scope::Next, socket)
+            }
             Woken::Request(text, fd) => match (text.as_str(), text.strip_prefix(CHANGE).zip(fd)) {
                 (FILES, _) => files.tell(main, false),
                 (NEW_FILES, _) => files.tell(main, true),

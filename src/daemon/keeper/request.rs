@@ -2,16 +2,19 @@
 //! socket of their own, since the old process still reads the keeper's main socket.
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::net::UnixStream;
 
 use nix::poll::PollFlags;
 
-use super::messages::{CHANGE, COMMIT, PREVIEW, encode_listeners, receive, send};
+use super::messages::{CHANGE, COMMIT, PREVIEW, SCAN, SCAN_NEXT, encode_listeners, receive, send};
 use super::{
-    FILES_MS, Keeper, KeeperError, KeeperEvent, next_event, read_certificates, round, socket_pair,
+    FILES_MS, Keeper, KeeperError, KeeperEvent, Scope, next_event, read_certificates, round,
+    socket_pair,
 };
 use crate::sockets::BindError;
 use homing_os::io::wait;
 use homing_proxy::certificate_files::Content;
+use homing_proxy::tls::scanner::Feed;
 use homing_settings::Listener;
 
 /// How long the keeper may take to make the new listeners. It may have to look up the names in `director_servers`.
@@ -20,6 +23,24 @@ const PREPARE_MS: u16 = 20_000;
 const COMMIT_MS: u16 = 5_000;
 /// More messages than a socket's buffer holds.
 const DISCARD_LIMIT: usize = 10_000;
+
+/// Has the keeper report all certificates, and then their changes. Nothing that is in use changes.
+///
+/// `None`: the keeper does not know the question, or does not answer.
+pub fn scan_certificates(keeper: BorrowedFd<'_>, scope: Scope) -> Option<Feed> {
+    let question = match scope {
+        Scope::Current => SCAN,
+        Scope::Next => SCAN_NEXT,
+    };
+    let (ours, theirs) = UnixStream::pair().ok()?;
+    send(keeper, question.as_bytes(), &[theirs.as_fd()]).ok()?;
+    // A keeper that has no answer closes the last copy, which ends the wait.
+    drop(theirs);
+    if wait(&ours, PollFlags::POLLIN, PREPARE_MS) == Ok(false) {
+        return None;
+    }
+    Feed::open(ours).ok()
+}
 
 /// What is in the files of certificates that the configuration names now. Nothing that is in use changes. Blocks.
 ///

@@ -23,6 +23,7 @@ use homing_dovecot::lookup_service::{LookupService, check_auth_paths};
 use homing_dovecot::sessions;
 use homing_os::{privileges, random, sandbox};
 use homing_proxy::MailProxy;
+use homing_proxy::certificate_files::are_few;
 use homing_proxy::config::{ProxyFiles, ServiceBuilder};
 use homing_proxy::session_limit::ProcessLimits;
 use homing_settings::network::SystemNetwork;
@@ -58,6 +59,7 @@ pub(super) fn prepare(
         to_make: Some(to_make),
         who: who.as_ref(),
         begins,
+        reads_certificates: begins && are_few(&settings.server_certificates()),
     })?;
     prepare_process(settings, None)
 }

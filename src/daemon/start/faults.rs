@@ -11,7 +11,8 @@ use nix::fcntl::{AT_FDCWD, AtFlags};
 use nix::unistd::{AccessFlags, faccessat};
 
 use super::ring;
-use crate::keeper::preview_certificates;
+use crate::certificates::CertificateLoader;
+use crate::keeper::Scope;
 use crate::preflight::{self, Exit, Refused};
 use crate::sockets::bind_obstacle;
 use homing_admin::http_io::HttpCredentials;
@@ -22,7 +23,9 @@ use homing_core::Wall;
 use homing_os::clock;
 use homing_os::privileges::{self, Account, PrivilegeError};
 use homing_proxy as proxy;
-use homing_proxy::certificate_files::Content;
+use homing_proxy::certificate_files::CertificateFileError;
+use homing_proxy::tls::certificate_check::{self, Depth};
+use homing_proxy::tls::certificate_set::CertificateSet;
 use homing_proxy::tls::watch::CertificateInUse;
 use homing_settings::mail::{asks_dovecot, serves_mail, serves_only_mail};
 use homing_settings::{Config, FlushUri, Listener};
@@ -46,8 +49,10 @@ pub struct Subject<'s> {
     pub to_make: Option<&'s [Listener]>,
     /// Who will run; `None`: the user of this process.
     pub who: Option<&'s Account>,
-    /// The keeper will have the rights of this process, and read certificates. Else there is one, which has read them.
+    /// No other process is taken over.
     pub begins: bool,
+    /// Whether all certificates are read with the rights of this process. Else they are judged as the keeper sends them.
+    pub reads_certificates: bool,
 }
 
 /// Whom a process that was started as root becomes; `None`: nobody else.
@@ -84,53 +89,66 @@ fn certificates(settings: &Config, warnings: &mut Vec<String>) -> Vec<Fault> {
     if !serves_mail(settings) {
         return Vec::new();
     }
-    let contents = proxy::certificate_files::read(&settings.server_certificates());
-    certificate_faults(settings, &contents, warnings)
+    let set = certificate_check::check(&settings.server_certificates(), Depth::Keys);
+    warnings.extend(set.warnings(clock::wall()).iter().map(ToString::to_string));
+    certificate_faults(settings, &set)
 }
 
 /// The certificates for mail clients that expire within 14 days, of those that this process can read.
 pub fn expiring_certificates(settings: &Config) -> Vec<CertificateInUse> {
-    let contents = proxy::certificate_files::read(&settings.server_certificates());
-    let (set, _) = proxy::certificates::parse(&contents);
+    let set = certificate_check::check(&settings.server_certificates(), Depth::Certificates);
     let now = clock::wall();
     set.expiring(now, Wall(now.0 + 14 * 24 * 3600))
 }
 
-/// For an upgrade: whether a start would accept the certificates. This process may not read them, so the keeper does.
-/// One that is too old for the question, or that does not trust the configuration file, refuses nothing.
+/// Loads the certificates through the keeper, since this process may not read them. A keeper that is too old for the
+/// question, or that has the files of an earlier configuration, refuses nothing.
 ///
 /// # Errors
-/// The first fault that would end a start.
-pub(super) fn check_kept_certificates(
+/// The first fault that ends a start.
+pub(super) fn load_certificates(
     settings: &Config,
     keeper: BorrowedFd<'_>,
-) -> Result<(), Refused> {
-    let contents = serves_mail(settings).then(|| preview_certificates(keeper));
-    let Some(contents) = contents.flatten() else {
-        return Ok(());
+    scope: Scope,
+) -> Result<Option<CertificateLoader>, Refused> {
+    let check = |set: &CertificateSet| {
+        let fatal = certificate_faults(settings, set)
+            .into_iter()
+            .find(|fault| fault.ends.is_some());
+        fatal.map_or(Ok(()), |fault| Err(Refused::config(fault.sentence)))
     };
-    let faults = certificate_faults(settings, &contents, &mut Vec::new());
-    let fatal = faults.into_iter().find(|fault| fault.ends.is_some());
-    fatal.map_or(Ok(()), |fault| Err(Refused::config(fault.sentence)))
+    let Some(mut loader) = CertificateLoader::new(settings) else {
+        if serves_mail(settings) {
+            check(&CertificateSet::default())?;
+        }
+        return Ok(None);
+    };
+    // The change of user has reset this, and keys are about to come.
+    privileges::forbid_dumps();
+    let is_current = loader.load_from(keeper, scope).map_err(|error| {
+        Refused::environment(format!(
+            "ssl_server_cert_file: the keeper process cannot read the files: {error}"
+        ))
+    })?;
+    if is_current {
+        loader.certificates.settle();
+        check(&loader.certificates.set().read())?;
+    }
+    loader.certificates.conclude();
+    Ok(Some(loader))
 }
 
-fn certificate_faults(
-    settings: &Config,
-    contents: &[Content],
-    warnings: &mut Vec<String>,
-) -> Vec<Fault> {
-    let (set, faults) = proxy::certificates::parse(contents);
-    warnings.extend(set.warnings(clock::wall()).iter().map(ToString::to_string));
-    let fault = |it: proxy::certificate_files::CertificateFileError| {
-        let sentence = format!("{}: {it}", it.setting());
-        match it.found && !set.is_empty() {
+fn certificate_faults(settings: &Config, set: &CertificateSet) -> Vec<Fault> {
+    let fault = |error: &CertificateFileError| {
+        let sentence = format!("{}: {error}", error.setting());
+        match error.found && !set.is_empty() {
             true => Fault::nonfatal(sentence),
             false => Fault::ending(Refused::config(sentence)),
         }
     };
-    let unfit = proxy::tls::check_suites(settings, &set).err();
-    let unfit = unfit.map(|it| Fault::ending(Refused::config(it.to_string())));
-    faults.into_iter().map(fault).chain(unfit).collect()
+    let unfit = proxy::tls::check_suites(settings, set).err();
+    let unfit = unfit.map(|error| Fault::ending(Refused::config(error.to_string())));
+    set.errors().map(fault).chain(unfit).collect()
 }
 
 /// All faults, those that end a start first, and the warnings for `homing check`: bad certificates and CRLs, and
@@ -153,7 +171,9 @@ pub fn find(subject: &Subject<'_>) -> (Vec<Fault>, Vec<String>) {
         faults.push(Fault::ending(Refused::config(what)));
     }
     // The keeper stays whom this process is.
-    if subject.begins && (privileges::is_root() || other_user(subject.settings).is_none()) {
+    if subject.reads_certificates
+        && (privileges::is_root() || other_user(subject.settings).is_none())
+    {
         faults.extend(certificates(subject.settings, &mut warnings));
     }
     let ring = ring::build(subject.settings, ring::SavedRing::default()).err();

@@ -1,7 +1,7 @@
 //! `homing run` and `homing dovecot-service`: from the settings to a running proxy. Nothing
 //! listens before everything is known to be right.
 
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::process::ExitCode;
 
 use super::adopted::{self, Adopted};
@@ -14,9 +14,10 @@ use super::log::{self, Level};
 use super::upgrade::{run_as_successor, succession};
 use super::waiting::{self, Waited};
 use super::{RunOptions, http, refuse, state};
+use crate::certificates::CertificateLoader;
 use crate::control::{Handed, Origin};
 use crate::dovecot_master::{DovecotService, Inherited};
-use crate::keeper::{Keeper, Readable};
+use crate::keeper::{Keeper, Readable, Scope};
 use crate::preflight::{self, Exit, Refused};
 use crate::sockets::default_admin::DefaultAdmin;
 use crate::upgrade::give::OPTION;
@@ -205,11 +206,13 @@ fn start(
     let default_admin = DefaultAdmin::of(&settings, &args.file);
     let default_admin_fd = default_admin.as_ref().and_then(|it| it.make(who.as_ref()));
     drop_privileges(&settings)?;
+    let certificates = faults::load_certificates(&settings, keeper.as_fd(), Scope::Current)?;
     let cores = args.cores;
     let kept = state::recall(&settings);
     let origin = Origin {
         source: control_source(None)?,
         keeper: Some(keeper),
+        certificates,
         kept: made_by_keeper,
         made,
         change: None,
@@ -251,6 +254,7 @@ fn start_service(
         to_make: None,
         who: who.as_ref(),
         begins: true,
+        reads_certificates: true,
     })?;
     prepare_process(&settings, few.into_iter().chain(preflight::address_space()))?;
     let user = settings
@@ -279,6 +283,7 @@ fn start_service(
     let origin = Origin {
         source: control_source(Some(service.death_watch))?,
         keeper: None,
+        certificates: CertificateLoader::new(&settings),
         kept: Vec::new(),
         made: Vec::new(),
         change: None,

@@ -6,8 +6,9 @@ use std::os::fd::AsFd;
 use super::direct::{control_source, direct, drop_privileges, override_cores, prepare, read_again};
 use super::log::Level;
 use super::{RunOptions, faults, state};
+use crate::certificates::CertificateLoader;
 use crate::control::{Handed, Origin, Succession};
-use crate::keeper::KeeperEvent;
+use crate::keeper::{KeeperEvent, Scope};
 use crate::preflight::Refused;
 use crate::sockets::default_admin::DefaultAdmin;
 use crate::upgrade::DEFAULT_ADMIN;
@@ -25,7 +26,11 @@ pub(super) fn run_as_successor(
     level: Level,
 ) -> Result<(), Refused> {
     let ready = get_ready(args, &settings, &mut old);
-    let (mut plan, map_file) = ready.inspect_err(|refused| old.refuse(&refused.sentence))?;
+    let Prepared {
+        mut plan,
+        map_file,
+        certificates,
+    } = ready.inspect_err(|refused| old.refuse(&refused.sentence))?;
     let (mut all, saved) = old.take_all(&settings).map_err(Refused::environment)?;
     let made = take(&mut all.listeners.kept).into_iter();
     let made = made.map(|(index, fd)| KeeperEvent::Made { index, fd });
@@ -46,6 +51,7 @@ pub(super) fn run_as_successor(
     let origin = Origin {
         source: control_source(None)?,
         keeper: None,
+        certificates,
         kept: plan.kept,
         made: made.collect(),
         change: Some(plan.change),
@@ -64,12 +70,19 @@ pub(super) fn run_as_successor(
     direct(settings, origin, kept_state, (read, level), adjust)
 }
 
+/// What is made while the other process serves on.
+struct Prepared {
+    plan: ListenerPlan,
+    map_file: Option<MapFile>,
+    certificates: Option<CertificateLoader>,
+}
+
 /// Everything that may fail, while the other process serves on.
 fn get_ready(
     args: &RunOptions,
     settings: &Config,
     old: &mut OldProcess,
-) -> Result<(ListenerPlan, Option<MapFile>), Refused> {
+) -> Result<Prepared, Refused> {
     let running = std::env::current_exe().unwrap_or_default();
     let version = homing_os::release::name();
     tracing::info!(
@@ -82,10 +95,15 @@ fn get_ready(
     let map_file = faults::map_file(settings)?;
     let (offer, keeper) = old.offer().map_err(Refused::environment)?;
     // A process that stands in for a dead one saves the sessions, whatever the files hold.
-    if let Some(keeper) = keeper.as_ref().filter(|_| !is_fallback()) {
-        faults::check_kept_certificates(settings, keeper.as_fd())?;
-    }
-    Ok((ListenerPlan::make(settings, &offer, keeper)?, map_file))
+    let certificates = match keeper.as_ref().filter(|_| !is_fallback()) {
+        Some(keeper) => faults::load_certificates(settings, keeper.as_fd(), Scope::Next)?,
+        None => CertificateLoader::new(settings),
+    };
+    Ok(Prepared {
+        plan: ListenerPlan::make(settings, &offer, keeper)?,
+        map_file,
+        certificates,
+    })
 }
 
 /// How another process will take over from this one.

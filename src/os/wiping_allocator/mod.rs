@@ -20,6 +20,15 @@ pub fn wipe_freed_memory() {
     ALLOCATOR_WIPES.set(true);
 }
 
+/// Returns freed pages to the kernel. glibc keeps those of many small blocks for itself.
+pub fn release_free_memory() {
+    #[cfg(target_env = "gnu")]
+    // SAFETY: the call touches no block that is in use, and takes the allocator's locks.
+    unsafe {
+        libc::malloc_trim(0);
+    }
+}
+
 /// Makes room for one more entry in a table of connections, whose entries only point to secrets. A table that is not
 /// wiped grows without a copy, which would stop a thread with a million sessions for a tenth of a second.
 pub fn make_slot<T>(table: &mut Slab<T>) {

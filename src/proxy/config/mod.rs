@@ -10,7 +10,7 @@ mod upgrade_state;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use homing_mail::dialogue::client::{Offer, UnlistedMechanism};
@@ -36,9 +36,9 @@ use crate::limits::session_limit::{SessionLimit, mail_sessions};
 use crate::origin::is_in;
 use crate::spool_files::check_spool_dir;
 use crate::tls;
-use crate::tls::certificates::Certificates;
 use crate::tls::client_authorities::{ClientAuthorities, CrlStatus};
 use crate::tls::own_certificate::{Pem, own_certificate};
+use crate::tls::resolver::Resolver;
 use crate::tls::tickets::{self, TicketKeys};
 use homing_os::clock;
 use homing_os::io::UnixAddress;
@@ -62,7 +62,7 @@ pub struct ServiceBuilder {
     /// The version that `link`, `password_check` and `names` were read for.
     pub(super) config: Arc<Config>,
     pub(super) server: ServerConfigs,
-    pub(super) certificates: Arc<Certificates>,
+    pub(super) certificates: Arc<Resolver>,
     /// The self-signed one, for the next process.
     pub(super) own_certificate: Pem,
     pub(super) tickets: Arc<TicketKeys>,
@@ -337,10 +337,11 @@ impl ServiceBuilder {
         let stored = |kind| store.as_ref().map(|store| store.file(kind));
         let kept = own_certificate_file(settings).filter(|_| store.is_some());
         let own = own_certificate(&name, kept.as_ref(), restored.own_certificate);
-        let (certificates, own_certificate) = own.map_err(|_| SetupError::ServerTls)?;
-        let default_file = stored(FileKind::DEFAULT_CERTIFICATES);
-        let pairs = settings.server_certificates();
-        let certificates = Arc::new(Certificates::new(certificates, pairs, default_file));
+        let (self_signed, own_certificate) = own.map_err(|_| SetupError::ServerTls)?;
+        let certificates = Arc::new(Resolver {
+            self_signed,
+            configured: OnceLock::new(),
+        });
         let secured = Secured::open(stored(FileKind::TLS_BACKENDS), shared.clone());
         let link = BackendLink::of(settings)?;
         if settings.for_any_backend(|it| !it.verifies_backends()) {

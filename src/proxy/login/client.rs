@@ -1,6 +1,7 @@
 //! What a client sends before its login, and the TLS handshakes of a login.
 
 use std::ops::ControlFlow::{self, Break, Continue};
+use std::sync::Arc;
 
 use homing_mail::Secret;
 use homing_mail::hello::{HelloProgress, newest_version};
@@ -14,6 +15,8 @@ use super::state::{Login, LoginEnd};
 use crate::sockets::buffers::Side;
 use crate::thread::context::SessionContext;
 use crate::tls::for_hello;
+use crate::tls::keys::{KeyRequest, StoredKey, take_missing};
+use crate::token::Token;
 
 impl Login {
     /// Keeps the bytes that have come for the handshake with `side`, and queues the connection for the CPU.
@@ -144,10 +147,42 @@ impl Login {
             Ok(tls) => {
                 client.stream.begin_tls(Tls::new(tls), context.io);
                 choose_records(&mut client.stream, &client.service.config);
-                self.continue_handshake(hello, context)
+                match client.stream.open_hello(hello, context.io, take_missing) {
+                    Continue(opened) => self.read_client(opened, context),
+                    Break(key) => self.await_key(key, hello, context),
+                }
             }
             Err(error) => self.refuse_handshake(&TlsError::Setup(error.into()).into(), context),
         }
+    }
+
+    fn await_key(
+        &mut self,
+        key: Arc<StoredKey>,
+        hello: &[u8],
+        context: &mut SessionContext<'_>,
+    ) -> ControlFlow<LoginEnd> {
+        let wake = context.link.waker(Token::Client(self.client.key()));
+        let Some(request) = key.request(self.client_ip(), wake) else {
+            return self.refuse_handshake(&HandshakeFailure::KeyQueueFull, context);
+        };
+        self.handshakes[Side::Client as usize] = Some(Box::new(Handshake::parked(hello, request)));
+        Continue(())
+    }
+
+    /// The key that the client's handshake is parked for.
+    pub(super) fn awaited_key(&self) -> Option<&KeyRequest> {
+        self.handshakes[Side::Client as usize]
+            .as_ref()?
+            .awaited_key()
+    }
+
+    /// Goes on after another thread has done something for this login.
+    pub fn wake(&mut self, context: &mut SessionContext<'_>) -> ControlFlow<LoginEnd> {
+        if self.awaited_key().is_some_and(KeyRequest::is_done) {
+            context.handshakes.push(self.client.key(), false);
+        }
+        self.drive(context)
     }
 
     fn continue_handshake(

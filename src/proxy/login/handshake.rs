@@ -1,6 +1,7 @@
 //! A login's TLS handshake with the client or the backend. Its bytes are kept until the thread has time for them.
 
 use std::mem::take;
+use std::sync::Arc;
 
 use homing_mail::Secret;
 use homing_mail::hello::{HelloProgress, HelloScanner, MAX_HELLO_BYTES};
@@ -8,6 +9,8 @@ use homing_settings::{CertificateDemand, Config, TlsRecords};
 use homing_tls::{Stream, TlsError, TlsErrorKind, TlsPeer};
 use homing_wire::tls::ClientCertificate;
 use homing_wire::wiping::append;
+
+use crate::tls::keys::KeyRequest;
 
 /// Why TLS with a client has not come about. The message is for the log.
 #[derive(Debug, thiserror::Error)]
@@ -19,6 +22,8 @@ pub(super) enum HandshakeFailure {
     TooLong,
     #[error("plaintext commands pipelined after STARTTLS")]
     ClearText,
+    #[error("too many TLS handshakes wait for their keys")]
+    KeyQueueFull,
     /// The client has sent no alert.
     #[error("the client has closed the connection during the TLS handshake")]
     Closed,
@@ -34,7 +39,9 @@ impl HandshakeFailure {
                 TlsErrorKind::NotTls => "no_tls",
                 TlsErrorKind::UntrustedPeer | TlsErrorKind::Other => "other",
             },
-            HandshakeFailure::TooLong | HandshakeFailure::ClearText => "other",
+            HandshakeFailure::TooLong
+            | HandshakeFailure::ClearText
+            | HandshakeFailure::KeyQueueFull => "other",
             HandshakeFailure::Closed => "closed",
         }
     }
@@ -51,6 +58,8 @@ pub(super) struct Handshake {
     hello: Option<HelloScanner>,
     /// Bytes that came behind the ClientHello.
     later: usize,
+    /// The key that the ClientHello waits for, or has waited for.
+    key: Option<Arc<KeyRequest>>,
 }
 
 impl Handshake {
@@ -60,6 +69,21 @@ impl Handshake {
             hello: Some(HelloScanner::default()),
             ..Handshake::default()
         }
+    }
+
+    /// A handshake with a client whose whole `hello` is answered when `key` is loaded. Nothing is read until then.
+    pub fn parked(hello: &[u8], key: Arc<KeyRequest>) -> Handshake {
+        Handshake {
+            kept: Secret::new(hello.to_vec()),
+            is_queued: true,
+            key: Some(key),
+            ..Handshake::of_client()
+        }
+    }
+
+    /// The key that the ClientHello is parked for.
+    pub fn awaited_key(&self) -> Option<&KeyRequest> {
+        self.key.as_deref().filter(|_| self.awaits_hello())
     }
 
     /// Nothing can be sent yet.

@@ -178,7 +178,9 @@ impl Login {
     /// What the login waits for, which decides how soon it must make room.
     pub fn waits_for(&self) -> WaitsFor {
         if self.is_queued(Side::Client) || self.is_queued(Side::Backend) {
-            WaitsFor::Server
+            // A client can make its own wait for a key long, and must not keep a slot from others by that.
+            self.awaited_key()
+                .map_or(WaitsFor::Server, |_| WaitsFor::Client)
         } else if self.password.holds_request() {
             WaitsFor::Penalty
         } else {

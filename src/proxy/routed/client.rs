@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem::take;
+use std::ops::ControlFlow;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
 use homing_core::{Mono, UserKey};
 use homing_mail::Secret;
+use homing_mail::hello::{HelloProgress, HelloScanner};
 use homing_mail::log::{Level, Who};
 use homing_mail::outbound::Word;
 use homing_mail::routed::{
@@ -30,6 +32,7 @@ use crate::origin::{self, origin};
 use crate::registry::ListPosition;
 use crate::sockets::lingering::{Lingering, untaken};
 use crate::timers::{Timer, since};
+use crate::tls::keys::{KeyRequest, take_missing};
 use crate::token::Token;
 
 /// While this many bytes wait for a peer, nothing more is read for it.
@@ -45,10 +48,19 @@ enum State {
     Handshake {
         until: Mono,
         is_first: bool,
-        has_hello: bool,
+        /// `None`: the ClientHello is answered.
+        hello: Option<Box<PendingHello>>,
     },
     /// The dialogue has closed it, and its last bytes are on their way.
     Closing(Lingering),
+}
+
+/// A ClientHello that is incomplete, or waits for its key.
+#[derive(Default)]
+struct PendingHello {
+    bytes: Vec<u8>,
+    scanner: HelloScanner,
+    key: Option<Arc<KeyRequest>>,
 }
 
 /// A client with all its users and backends.
@@ -211,7 +223,7 @@ impl Client {
         self.state = State::Handshake {
             until: now.after(HANDSHAKE_TIMEOUT),
             is_first,
-            has_hello: false,
+            hello: Some(Box::default()),
         };
     }
 
@@ -220,20 +232,20 @@ impl Client {
         let (
             Some(stream),
             State::Handshake {
-                is_first,
-                has_hello,
-                ..
+                is_first, hello, ..
             },
         ) = (&mut self.stream, &mut self.state)
         else {
             return;
         };
-        if !std::mem::replace(has_hello, true) {
-            let config = crate::tls::for_hello(&self.service.server, bytes);
-            match ServerConnection::new(config) {
-                Ok(tls) => stream.begin_tls(Tls::new(tls), env.io),
-                Err(error) => return self.opened(Err(TlsError::Setup(error.into())), env),
+        if let Some(pending) = hello {
+            pending.bytes.extend_from_slice(bytes);
+            if pending.key.is_none()
+                && pending.scanner.scan(&pending.bytes) != HelloProgress::Partial
+            {
+                self.answer_hello(env);
             }
+            return;
         }
         let opened = stream.open_kept(bytes, env.io);
         if opened.is_ok() && stream.is_ready() {
@@ -250,6 +262,47 @@ impl Client {
             self.tell(event, env);
         }
         self.opened(opened, env);
+    }
+
+    /// Answers the whole ClientHello, or has its key loaded.
+    fn answer_hello(&mut self, env: &mut RoutedContext<'_>) {
+        let (Some(stream), State::Handshake { hello, .. }) = (&mut self.stream, &mut self.state)
+        else {
+            return;
+        };
+        let Some(mut pending) = hello.take() else {
+            return;
+        };
+        match ServerConnection::new(crate::tls::for_hello(&self.service.server, &pending.bytes)) {
+            Ok(tls) => stream.begin_tls(Tls::new(tls), env.io),
+            Err(error) => return self.opened(Err(TlsError::Setup(error.into())), env),
+        }
+        let key = match stream.open_hello(&pending.bytes, env.io, take_missing) {
+            ControlFlow::Continue(opened) => return self.opened(opened, env),
+            ControlFlow::Break(key) => key,
+        };
+        let wake = env.link.waker(Token::RoutedClient(self.key));
+        pending.key = key.request(self.context.origin.client.ip(), wake);
+        if pending.key.is_none() {
+            self.log(Level::Info, "too many TLS handshakes wait for their keys");
+            return self.lost(env);
+        }
+        *hello = Some(pending);
+    }
+
+    fn awaited_key(&self) -> Option<&KeyRequest> {
+        match &self.state {
+            State::Handshake { hello, .. } => hello.as_ref()?.key.as_deref(),
+            State::Open | State::Closing(_) => None,
+        }
+    }
+
+    /// Goes on after another thread has done something for this client.
+    pub fn wake(&mut self, env: &mut RoutedContext<'_>) {
+        if self.awaited_key().is_some_and(KeyRequest::is_done) {
+            self.answer_hello(env);
+        }
+        self.tick_holds(env);
     }
 
     fn flush(&mut self, io: &mut dyn Driver) {
@@ -417,6 +470,7 @@ impl Client {
         match &self.state {
             _ if self.has_finished => {}
             State::Closing(closing) => closing.listen(stream, io),
+            State::Handshake { .. } if self.awaited_key().is_some() => {}
             State::Handshake { .. } => io.read(stream.sock),
             State::Open if self.message.as_ref().is_some_and(Message::is_behind) => {}
             State::Open if self.reads(Peer::Client, io) => io.read_ahead(stream.sock),

@@ -186,7 +186,7 @@ impl RoutedClients {
 
     /// The home of one of this client's users may be known by now.
     pub fn wake(&mut self, key: usize, thread: &mut ThreadResources, now: Mono) {
-        self.with_client(key, thread, now, Client::tick_holds);
+        self.with_client(key, thread, now, Client::wake);
     }
 
     /// A move ends the session with this number, if the client still has it.

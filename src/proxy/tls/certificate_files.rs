@@ -1,23 +1,49 @@
 //! Files of certificates and their keys: which there are, what is in them, and whether they have changed. Root reads them
 //! at a start, and the keeper from then on, since the user who runs often may not.
 
+use std::fmt::Display;
+use std::fs::File;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use homing_mail::Secret;
 use serde::{Deserialize, Serialize};
-use zeroize::Zeroize;
 
+use crate::tls::certificate_pattern::{Found, Pattern, is_absent};
 pub use homing_os::files::Mark;
 use homing_os::files::mark;
 use homing_settings::Certificate;
 use homing_tls::chain::{Chain, ChainError};
 use homing_tls::pem::FormatError;
+use homing_tls::skim::{Outline, Skimmer};
 use homing_tls::trust::{self, TrustFileError};
+use homing_wire::wiping::wipe_all;
 
-use crate::tls::certificate_pattern::{Found, Pattern, is_absent};
+/// Most certificates that a pattern may find. The new process of an upgrade must load them within a minute.
+pub(super) const MAX_FOUND: usize = 250_000;
+/// So many certificates cost too little to economise: all keys are loaded, all files polled, and the log names each.
+pub(super) const FEW: usize = 256;
 
-/// Most certificates that a pattern may find.
-const MAX_FOUND: usize = 10_000;
+/// What is wrong with a pattern as a whole.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum PatternFault {
+    #[error("there is no such file")]
+    NoMatch,
+    #[error(
+        "it matches more than {MAX_FOUND} certificates: remove unused ones, or divide the domains among tiers"
+    )]
+    TooMany,
+}
+
+impl PatternFault {
+    pub fn of(matches: usize) -> Option<PatternFault> {
+        match matches {
+            0 => Some(PatternFault::NoMatch),
+            1..=MAX_FOUND => None,
+            _ => Some(PatternFault::TooMany),
+        }
+    }
+}
 
 /// What is in the files of a pair.
 #[derive(Clone, Serialize, Deserialize)]
@@ -31,21 +57,67 @@ pub struct Content {
 }
 
 /// Why a file of a pair cannot be read.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Hash, Serialize, Deserialize)]
 pub struct Unreadable {
     /// The file's name, a colon, and the cause.
     sentence: String,
-    /// The keeper's released message has no such field, so [`decode`] takes it from the file's name.
+    /// The keeper's released message has no such field, so the receiver takes it from the file's name.
     #[serde(skip)]
     is_of_key: bool,
 }
 
+impl Unreadable {
+    /// Restores what a message of the keeper lacks.
+    pub(super) fn received_for(mut self, pair: &Certificate) -> Unreadable {
+        self.is_of_key = self
+            .sentence
+            .starts_with(&format!("{}: ", pair.key.display()));
+        self
+    }
+}
+
 impl Content {
+    pub(super) fn read(pair: Certificate, found: bool) -> Content {
+        Content {
+            files: read_pair(&pair, found),
+            found,
+            pair,
+        }
+    }
+
+    /// Stands for a pattern that cannot be used, which ends a start as an unreadable file does.
+    pub(super) fn of_fault(pattern: &Certificate, fault: PatternFault) -> Content {
+        Content {
+            pair: pattern.clone(),
+            found: false,
+            files: Err(Unreadable {
+                sentence: format!("{}: {fault}", pattern.cert.display()),
+                is_of_key: false,
+            }),
+        }
+    }
+
     /// Whether the content belongs to this pair of the configuration, which may be a pattern.
     pub(crate) fn is_of(&self, pair: &Certificate) -> bool {
         let pattern = Pattern::new(pair).filter(|_| self.found);
-        let matches = |pattern: Pattern| pattern.pair_of(&self.pair.cert).is_some();
-        pattern.is_some_and(matches) || self.pair == *pair
+        pattern.is_some_and(|pattern| pattern.pair_of(&self.pair.cert).is_some())
+            || self.pair == *pair
+    }
+
+    /// The certificate's names and dates. The key is loaded only if the files are unusual.
+    ///
+    /// # Errors
+    /// As [`Content::chain`], except for damage inside the key.
+    pub fn skim(&self, skimmer: &mut Skimmer) -> Result<Outline, CertificateFileError> {
+        match self
+            .files
+            .as_ref()
+            .ok()
+            .and_then(|(cert, key)| skimmer.outline(cert, key))
+        {
+            Some(outline) => Ok(outline),
+            None => Ok(Outline::from(&self.chain()?)),
+        }
     }
 
     /// The key with its certificates.
@@ -87,6 +159,15 @@ pub struct CertificateFileError {
 }
 
 impl CertificateFileError {
+    /// For the certificate in `file`, whose key was to be loaded at its first use.
+    pub(super) fn of_stored_key(file: &Path, why: impl Display) -> CertificateFileError {
+        CertificateFileError {
+            sentence: format!("{}: {why}", file.display()),
+            is_of_key: true,
+            found: true,
+        }
+    }
+
     /// The setting that names the file.
     pub fn setting(&self) -> &'static str {
         match self.is_of_key {
@@ -107,36 +188,35 @@ impl Drop for Content {
     fn drop(&mut self) {
         // The certificate's file may hold the key too.
         if let Ok((cert, key)) = &mut self.files {
-            cert.zeroize();
-            key.zeroize();
+            wipe_all(cert);
+            wipe_all(key);
         }
     }
 }
 
-/// Everything that the pairs lead to.
-pub fn read(pairs: &[Certificate]) -> Vec<Content> {
-    let mut contents = Vec::new();
-    for pair in pairs {
-        let all = expand(pair);
-        if all.is_empty() {
-            let sentence = format!("{}: there is no such file", pair.cert.display());
-            contents.push(Content {
-                pair: pair.clone(),
-                found: false,
-                files: Err(Unreadable {
-                    sentence,
-                    is_of_key: false,
-                }),
-            });
-        }
-        let found = Pattern::new(pair).is_some();
-        contents.extend(all.into_iter().map(|pair| Content {
-            files: read_pair(&pair),
-            found,
-            pair,
-        }));
+/// Reads one after the other all that a pair of the settings leads to, in the order of the names.
+pub fn read(pair: &Certificate) -> impl Iterator<Item = Content> + use<> {
+    let mut all = expand(pair);
+    let fault = PatternFault::of(all.len()).map(|fault| Content::of_fault(pair, fault));
+    if fault.is_some() {
+        all.clear();
     }
-    contents
+    let found = Pattern::new(pair).is_some();
+    all.into_iter()
+        .map(move |pair| Content::read(pair, found))
+        .chain(fault)
+}
+
+/// Whether the patterns among `pairs` match so few files that loading all keys takes no time to speak of.
+pub fn are_few(pairs: &[Certificate]) -> bool {
+    let found = pairs
+        .iter()
+        .filter_map(Pattern::new)
+        .flat_map(|pattern| pattern.walk());
+    found
+        .filter(|found| matches!(found, Found::Pair(_)))
+        .nth(FEW)
+        .is_none()
 }
 
 /// Pairs of the settings that `contents` say nothing of, not even why they cannot be read.
@@ -155,9 +235,7 @@ pub fn decode(bytes: &[u8]) -> Option<Vec<Content>> {
     let mut contents: Vec<Content> = postcard::from_bytes(bytes).ok()?;
     for Content { pair, files, .. } in &mut contents {
         if let Err(file) = files {
-            file.is_of_key = file
-                .sentence
-                .starts_with(&format!("{}: ", pair.key.display()));
+            *file = file.clone().received_for(pair);
         }
     }
     Some(contents)
@@ -170,9 +248,15 @@ pub fn marks(pairs: &[Certificate]) -> Vec<Mark> {
     files.map(mark).collect()
 }
 
-fn read_pair(pair: &Certificate) -> Result<(Vec<u8>, Vec<u8>), Unreadable> {
+fn read_pair(pair: &Certificate, found: bool) -> Result<(Vec<u8>, Vec<u8>), Unreadable> {
+    // A FIFO in one customer's folder must not hold up the others.
+    let flags = if found { libc::O_NONBLOCK } else { 0 };
     let read = |file: &Path| {
-        trust::read_bytes(file, trust::MAX_PEM).map_err(|error| Unreadable {
+        let opened = File::options().read(true).custom_flags(flags).open(file);
+        let bytes = opened
+            .map_err(TrustFileError::from)
+            .and_then(|opened| trust::read_opened(opened, trust::MAX_PEM));
+        bytes.map_err(|error| Unreadable {
             sentence: match error {
                 TrustFileError::Io(error) => format!("{}: {error}", file.display()),
                 _ => format!("{}: {error}", file.display()),
@@ -180,26 +264,32 @@ fn read_pair(pair: &Certificate) -> Result<(Vec<u8>, Vec<u8>), Unreadable> {
             is_of_key: file == pair.key,
         })
     };
-    Ok((read(&pair.cert)?.to_vec(), read(&pair.key)?.to_vec()))
+    let cert = read(&pair.cert)?;
+    let key = read(&pair.key)?;
+    Ok((cert.to_vec(), key.to_vec()))
 }
 
-/// The pairs that a pattern stands for; a pair without one is itself.
+/// The pairs that a pattern stands for, with one beyond the limit; a pair without a pattern is itself.
 fn expand(pair: &Certificate) -> Vec<Certificate> {
     let Some(pattern) = Pattern::new(pair) else {
         return vec![pair.clone()];
     };
-    let mut pairs = Vec::from_iter(pattern.walk().filter_map(|found| match found {
+    let pairs = pattern.walk().filter_map(|found| match found {
         Found::Pair(pair) if !is_absent(&pair.cert) => Some(pair),
         _ => None,
-    }));
+    });
+    let mut pairs = Vec::from_iter(pairs.take(MAX_FOUND + 1));
     pairs.sort();
-    pairs.truncate(MAX_FOUND);
     pairs
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn read(pairs: &[Certificate]) -> Vec<Content> {
+        pairs.iter().flat_map(super::read).collect()
+    }
 
     #[test]
     fn a_pattern_finds_each_certificate_with_its_key() {

@@ -1,262 +1,313 @@
-//! The certificates that clients get now: renewals, the log, and the default for clients without SNI.
+//! Keeps the certificates that clients get in step with their files, and logs what changes.
 
-use std::collections::{BTreeSet, HashSet};
-use std::fs;
+use std::collections::BTreeSet;
+use std::io;
+use std::mem::take;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
-use arc_swap::ArcSwap;
-use parking_lot::Mutex;
-use rustls::server::{ClientHello, ResolvesServerCert};
-use rustls::sign::CertifiedKey;
+use homing_core::availability::CertificateDefect;
+use homing_os::store::{FileKind, Store};
+use homing_os::{clock, random};
+use homing_settings::{Certificate, Config};
+use homing_tls::skim::{Outline, Skimmer};
+use parking_lot::RwLock;
 
-use crate::tls::certificate_files::{CertificateFileError, Content};
+use crate::tls::certificate_files::{CertificateFileError, Content, FEW};
 use crate::tls::certificate_pattern::Pattern;
-use crate::tls::certificate_set::{CertificateSet, date};
-use crate::tls::watch::{CertificateInUse, Impact};
-use homing_core::Wall;
-use homing_core::availability::CertificateWarning;
-use homing_os::clock;
-use homing_os::store::StoredFile;
-use homing_settings::Certificate;
-use homing_tls::chain::CertificateFacts;
-use homing_tls::trust;
+use crate::tls::certificate_set::{
+    CertificateSet, CertificateStatus, ChainJudge, Place, ServerCertificate, date,
+};
+use crate::tls::default_certificate::Defaults;
+use crate::tls::keys::{Key, KeyStore};
+use crate::tls::scanner::{Change, Feed};
+use crate::tls::status::TlsStatus;
+use crate::tls::watch::Reporter;
 
-/// Where Debian, Red Hat and SUSE keep the CAs that the system trusts.
-const ROOT_BUNDLES: [&str; 3] = [
-    "/etc/ssl/certs/ca-certificates.crt",
-    "/etc/pki/tls/certs/ca-bundle.crt",
-    "/etc/ssl/ca-bundle.pem",
-];
-/// Most earlier defaults that are remembered.
-const MAX_DEFAULTS: usize = 16;
 /// Names of a certificate in its log line.
 const LOGGED_NAMES: usize = 5;
-/// Most certificates of one impact whose coming expiry the log names. A broken ACME client leaves thousands overdue.
-const MAX_URGENT: usize = 10;
-/// Renewal has stalled if at least this many customers' certificates are overdue. One customer may have an RSA and an
-/// ECDSA certificate for two names.
-const MIN_STALLED: usize = 5;
-/// Renewal has stalled only if one of this many is overdue. With lives of 90 days that leaves two weeks for a repair.
-const STALLED_ONE_IN: usize = 10;
 
-/// What the status and the metrics show of the certificates.
-#[derive(Debug, Default)]
-pub struct CertificateStatus {
-    /// When the first of them expires. `None`: there is only the self-signed one.
-    pub expires: Option<Wall>,
-    /// What is wrong with them.
-    pub warnings: BTreeSet<CertificateWarning>,
-    /// The configured certificates, the first to expire at the front.
-    pub files: Vec<CertificateInUse>,
-    /// When each customer's certificate becomes overdue, in order.
-    customer_renewals: Vec<Wall>,
-    /// The set that this is about, and how many of its dates had passed.
-    basis: (Weak<CertificateSet>, usize),
-}
-
-impl CertificateStatus {
-    /// How many customers' certificates are overdue. `None`: so few that their own domains may be the cause.
-    pub fn stalled_renewals(&self, now: Wall) -> Option<usize> {
-        let overdue = self.customer_renewals.partition_point(|due| *due <= now);
-        (overdue >= MIN_STALLED && overdue * STALLED_ONE_IN >= self.customer_renewals.len())
-            .then_some(overdue)
-    }
-
-    /// Of each impact the certificate that expires first, and the few whose renewal is due first.
-    pub(crate) fn most_urgent(&self) -> Vec<CertificateInUse> {
-        let mut urgent = Vec::new();
-        for impact in [Impact::Logins, Impact::Customer, Impact::None] {
-            let mut files = Vec::from_iter(self.files.iter().filter(|file| file.impact == impact));
-            urgent.extend(files.first().copied().cloned());
-            files.sort_by_key(|file| file.expiry.renew_by);
-            urgent.extend(files.into_iter().take(MAX_URGENT).cloned());
-        }
-        urgent
-    }
-}
-
-/// Makes certificates of the files' contents, as a start would.
-pub fn parse(contents: &[Content]) -> (CertificateSet, Vec<CertificateFileError>) {
-    let none = CertificateSet::default();
-    CertificateSet::of(contents, &none, system_roots, clock::wall())
-}
-
-fn system_roots() -> HashSet<String> {
-    let bundles = ROOT_BUNDLES.map(Path::new).into_iter();
-    let roots = bundles.flat_map(trust::certificates).flatten();
-    let subject = |root| Some(CertificateFacts::of(&root)?.subject);
-    roots.filter_map(subject).collect()
-}
-
-/// The certificates that clients are shown.
-#[derive(Debug)]
+/// The only writer of the configured certificates. Takes changes in rounds, each ended by [`Certificates::conclude`].
 pub struct Certificates {
-    /// Serves until the configured files have been read, and if there are none.
-    self_signed: CertificateSet,
-    configured: ArcSwap<CertificateSet>,
+    set: Arc<RwLock<CertificateSet>>,
     pairs: Vec<Certificate>,
-    /// Files that have been the default for clients without SNI, the oldest first. The first that is there serves.
-    defaults: Mutex<Vec<PathBuf>>,
-    /// Where these names are kept for the next process.
-    default_file: Option<StoredFile>,
+    /// `None`: the first pair of the settings is no pattern, and so is the default itself.
+    defaults: Option<Defaults>,
+    spool_folders: Vec<PathBuf>,
+    /// `None` until there are more than [`FEW`] certificates.
+    keys: Option<Arc<KeyStore>>,
+    digests: ahash::RandomState,
+    /// Files that are gone. Their certificates stay while there is no other.
+    gone: BTreeSet<Place>,
+    round: Round,
+    status: Arc<CertificateStatus>,
+}
+
+/// What has changed since the last conclusion.
+#[derive(Default)]
+struct Round {
+    has_changes: bool,
+    /// The first [`FEW`] files with a new certificate, and one more to tell that there are many.
+    renewed: BTreeSet<Place>,
+    /// The first [`FEW`] files that cannot be used.
+    failed: BTreeSet<Place>,
+    failures: usize,
+    judge: ChainJudge,
+    skimmer: Skimmer,
 }
 
 impl Certificates {
-    /// Begins with the self-signed certificate.
-    pub fn new(
-        self_signed: CertificateSet,
-        pairs: Vec<Certificate>,
-        default_file: Option<StoredFile>,
-    ) -> Certificates {
-        let path = default_file.iter().map(StoredFile::path);
-        let text: String = path.flat_map(fs::read_to_string).collect();
+    /// Begins without any certificate.
+    pub fn new(config: &Config) -> Certificates {
+        let pairs = config.server_certificates();
+        let store = config.mail_store().filter(Store::has_folder);
+        let file = store.map(|store| store.file(FileKind::DEFAULT_CERTIFICATES));
+        let state_folder = file.as_ref().and_then(|file| file.path().parent());
+        let folders = [Some(config.lmtp_spool_dir.as_path()), state_folder];
         Certificates {
-            self_signed,
-            configured: ArcSwap::default(),
+            set: Arc::default(),
+            spool_folders: folders.into_iter().flatten().map(Path::to_owned).collect(),
+            defaults: pairs
+                .first()
+                .and_then(Pattern::new)
+                .map(|_| Defaults::read(file)),
             pairs,
-            defaults: Mutex::new(text.lines().map(PathBuf::from).collect()),
-            default_file,
+            keys: None,
+            digests: ahash::RandomState::with_seed(random::seed() as usize),
+            gone: BTreeSet::new(),
+            round: Round::default(),
+            status: Arc::default(),
         }
     }
 
-    /// The configured certificates that are in use.
-    pub(crate) fn in_use(&self) -> Arc<CertificateSet> {
-        self.configured.load_full()
+    /// The certificates in use, which mail threads share.
+    pub fn set(&self) -> &Arc<RwLock<CertificateSet>> {
+        &self.set
     }
 
-    /// The configured files.
-    pub fn pairs(&self) -> &[Certificate] {
-        &self.pairs
+    /// Waits for a round of the scanner's changes, and puts each in force as it comes.
+    ///
+    /// # Errors
+    /// The scanner has ended. With [`io::ErrorKind::TimedOut`] it hangs, and the next call goes on with the round.
+    pub fn receive(&mut self, feed: &mut Feed) -> io::Result<()> {
+        while let Some(change) = feed.next_change()? {
+            match change {
+                Change::Read {
+                    source,
+                    stamp,
+                    content,
+                } => {
+                    if !self.update(source, &content) {
+                        feed.reject(stamp);
+                    }
+                }
+                Change::Gone { source, cert } => {
+                    self.gone.insert(Place {
+                        source,
+                        file: cert.into(),
+                    });
+                    self.round.has_changes = true;
+                }
+            }
+        }
+        Ok(())
     }
 
-    /// Takes what is in the files for handshakes from now on. Faults and new certificates are logged.
-    pub fn renew(&self, mut contents: Vec<Content>) {
-        let mut defaults = self.defaults.lock();
-        // Only a pattern leaves the default open.
-        let pattern = self
-            .pairs
-            .first()
-            .filter(|pair| Pattern::new(pair).is_some());
-        let place = |file: &PathBuf| {
-            let is_it =
-                |it: &Content| it.pair.cert == *file && pattern.is_some_and(|pair| it.is_of(pair));
-            contents.iter().position(is_it)
+    /// Takes all files at once, as an older keeper sends them. Only those that have changed are parsed.
+    pub fn replace_all(&mut self, contents: &[Content]) {
+        self.gone = self.set.read().places().cloned().collect();
+        self.round.has_changes = true;
+        for (index, content) in contents.iter().enumerate() {
+            let source = self.pairs.iter().position(|pair| content.is_of(pair));
+            self.update(source.unwrap_or(index), content);
+        }
+    }
+
+    /// Returns whether the files are usable.
+    fn update(&mut self, source: usize, content: &Content) -> bool {
+        let place = Place {
+            source,
+            file: content.pair.cert.as_path().into(),
         };
-        if let Some(at) = defaults.iter().find_map(place) {
-            contents[..=at].rotate_right(1);
+        self.gone.remove(&place);
+        let digest = self.digests.hash_one(&content.files);
+        if self.set.read().has_digest(&place, digest) {
+            return self.set.read().error_at(&place).is_none();
         }
-        let before = self.configured.load_full();
-        let (set, faults) = CertificateSet::of(&contents, &before, system_roots, clock::wall());
-        for error in faults {
+        let read = self.parse(&place, content);
+        let is_usable = read.is_ok();
+        self.round.note(&place, is_usable);
+        self.set.write().update(place, digest, read, clock::wall());
+        is_usable
+    }
+
+    /// Loads the key only if it is to stay in memory, or to replace a good one.
+    fn parse(
+        &mut self,
+        place: &Place,
+        content: &Content,
+    ) -> Result<ServerCertificate, CertificateFileError> {
+        let old = self.set.read().at(place).next().cloned();
+        let is_resident = match &old {
+            Some(old) => matches!(old.key, Key::Resident(_)),
+            None => !content.found || self.set.read().places().len() < FEW,
+        };
+        let Some((cert, key)) = content.files.as_ref().ok().filter(|_| !is_resident) else {
+            return Ok(self.round.judge.resident(place, content.chain()?));
+        };
+        let outline = match old {
+            Some(_) => Outline::from(&content.chain()?),
+            None => content.skim(&mut self.round.skimmer)?,
+        };
+        let keys = match &mut self.keys {
+            Some(keys) => keys,
+            none => none.insert(KeyStore::start(&self.spool_folders).map_err(|error| {
+                CertificateFileError::of_stored_key(
+                    &place.file,
+                    format_args!("cannot create a thread: {error}"),
+                )
+            })?),
+        };
+        Ok(self
+            .round
+            .judge
+            .certificate(place, outline, keys.store(cert, key)))
+    }
+
+    /// Removes what is gone, and chooses the default. Part of [`Certificates::conclude`], without its log.
+    pub fn settle(&mut self) {
+        if self
+            .set
+            .read()
+            .iter()
+            .any(|one| !self.gone.contains(&one.place))
+        {
+            for place in take(&mut self.gone) {
+                self.set.write().remove(&place);
+            }
+        }
+        let preferred = self
+            .defaults
+            .as_ref()
+            .and_then(|defaults| defaults.first_in(&self.set.read()));
+        self.set.write().prefer(preferred);
+        let fallbacks = self.set.read().find_fallbacks(clock::wall());
+        self.set.write().use_fallbacks(fallbacks);
+    }
+
+    /// Ends a round: logs its changes, and makes the status. Does nothing unless a file has changed, a key has failed or
+    /// a date has passed.
+    pub fn conclude(&mut self) {
+        if self
+            .keys
+            .as_ref()
+            .is_some_and(|keys| keys.take_new_failure())
+        {
+            self.reject_failed_keys();
+        }
+        let now = clock::wall();
+        if !self.round.has_changes && self.status.valid_until.is_none_or(|end| now < end) {
+            return;
+        }
+        let before = self.set.read().fallbacks().first().cloned();
+        self.settle();
+        let round = take(&mut self.round);
+        let set = self.set.read();
+        let status = set.status(now);
+        round.log_failures(&set);
+        if let Some(default) = set.fallbacks().first().filter(|_| round.has_changes) {
+            if let Some(defaults) = &mut self.defaults {
+                defaults.remember(&default.place);
+            }
+            if before.is_some_and(|before| before.place.file != default.place.file) {
+                let file = default.place.file.display();
+                tracing::warn!("clients without SNI get the certificate {file} from now on");
+            }
+            round.log_renewed(&set, default);
+            tracing::info!("certificates for mail clients: {}", status.count);
+        }
+        for warning in status.warnings.difference(&self.status.warnings) {
+            if !matches!(warning.defect, CertificateDefect::Unusable { .. }) {
+                tracing::warn!("{warning}");
+            }
+        }
+        self.status = Arc::new(status);
+    }
+
+    /// Turns certificates whose key has failed at its first use into unusable files.
+    fn reject_failed_keys(&mut self) {
+        let failed = Vec::from_iter(self.set.read().iter().filter_map(|one| {
+            let error = CertificateFileError::of_stored_key(&one.place.file, one.key.failure()?);
+            Some((one.place.clone(), error))
+        }));
+        for (place, error) in failed {
+            self.round.note(&place, false);
+            let mut set = self.set.write();
+            set.remove(&place);
+            set.update(place, 0, Err(error), clock::wall());
+        }
+    }
+
+    /// Shows operators the status of the last conclusion.
+    pub fn publish(&self, shown: &TlsStatus) {
+        if !Arc::ptr_eq(&shown.certificates.load(), &self.status) {
+            shown
+                .watch
+                .report(Reporter::MailFiles, self.status.most_urgent());
+            shown.certificates.store(Arc::clone(&self.status));
+        }
+    }
+}
+
+impl Round {
+    fn note(&mut self, place: &Place, is_usable: bool) {
+        self.has_changes = true;
+        self.failures += usize::from(!is_usable);
+        if is_usable && self.renewed.len() <= FEW {
+            self.renewed.insert(place.clone());
+        } else if !is_usable && self.failed.len() < FEW {
+            self.failed.insert(place.clone());
+        }
+    }
+
+    fn log_failures(&self, set: &CertificateSet) {
+        for error in self.failed.iter().filter_map(|place| set.error_at(place)) {
             tracing::error!("the certificate for mail clients stays as it was: {error}");
         }
-        let Some(first) = set.iter().next() else {
-            return;
+        if self.failures > FEW {
+            let count = self.failures;
+            tracing::error!(
+                "{count} certificates for mail clients are unusable: homing check names all"
+            );
+        }
+    }
+
+    /// Of many new certificates only the default is named.
+    fn log_renewed(&self, set: &CertificateSet, default: &Arc<ServerCertificate>) {
+        let mut renewed = match self.renewed.len() > FEW {
+            true => vec![default],
+            false => Vec::from_iter(self.renewed.iter().filter_map(|place| set.newest_at(place))),
         };
-        if pattern.is_some() && !defaults.contains(&first.file) {
-            defaults.truncate(MAX_DEFAULTS - 1);
-            defaults.push(first.file.clone());
-            self.keep_defaults(&defaults);
+        renewed.sort_by_key(|one| !Arc::ptr_eq(one, default));
+        for one in renewed {
+            let names = Vec::from_iter(one.names());
+            let names = match names.split_at_checked(LOGGED_NAMES) {
+                Some((first, more @ [_, ..])) => {
+                    format!("{} and {} more", first.join(" "), more.len())
+                }
+                _ if names.is_empty() => "no DNS name".to_owned(),
+                _ => names.join(" "),
+            };
+            let file = one.place.file.display();
+            let role = if Arc::ptr_eq(one, default) {
+                " (default)"
+            } else {
+                ""
+            };
+            tracing::info!(
+                "certificate {file}{role} for {names} expires {}",
+                date(one.expires)
+            );
         }
-        if before.iter().next().is_some_and(|it| it.file != first.file) {
-            let file = first.file.display();
-            tracing::warn!("clients without SNI get the certificate {file} from now on");
-        }
-        log_new(&set, &before);
-        self.configured.store(Arc::new(set));
-    }
-
-    fn keep_defaults(&self, defaults: &[PathBuf]) {
-        let lines: Vec<_> = defaults
-            .iter()
-            .map(|it| format!("{}\n", it.display()))
-            .collect();
-        if let Some(file) = &self.default_file
-            && let Err(error) = file.write(lines.concat())
-        {
-            tracing::warn!("{file}: {error}: a restart may change the default certificate");
-        }
-    }
-
-    /// Logs the warnings that `before` has not had. They change with the time too. `None`: `before` still holds.
-    pub fn status(&self, before: &CertificateStatus) -> Option<CertificateStatus> {
-        let (set, now) = (self.configured.load_full(), clock::wall());
-        let basis = (Arc::downgrade(&set), set.dates_passed(now));
-        if basis.0.ptr_eq(&before.basis.0) && basis.1 == before.basis.1 {
-            return None;
-        }
-        let warnings = set.warnings(now);
-        for warning in warnings.difference(&before.warnings) {
-            tracing::warn!("{warning}");
-        }
-        let expires = set.expires();
-        let files = set.files();
-        let of_customers = files.iter().filter(|file| file.impact == Impact::Customer);
-        let mut customer_renewals = Vec::from_iter(of_customers.map(|file| file.expiry.renew_by));
-        customer_renewals.sort_unstable();
-        Some(CertificateStatus {
-            expires,
-            warnings,
-            files,
-            customer_renewals,
-            basis,
-        })
-    }
-
-    /// A file whose good certificate only this process still has, and what is wrong with it.
-    pub fn unusable_renewal(&self) -> Option<(PathBuf, String)> {
-        let set = self.configured.load();
-        let (old, why) = set.kept(clock::wall()).next()?;
-        Some((old.file.clone(), why))
-    }
-}
-
-fn log_new(set: &CertificateSet, before: &CertificateSet) {
-    let known = before.iter().map(|one| (&one.file, &one.key.cert));
-    let known: HashSet<_> = known.collect();
-    for (at, one) in set.iter().enumerate() {
-        if known.contains(&(&one.file, &one.key.cert)) {
-            continue;
-        }
-        let names = match one.names.split_at_checked(LOGGED_NAMES) {
-            Some((first, more @ [_, ..])) => format!("{} and {} more", first.join(" "), more.len()),
-            _ if one.names.is_empty() => "no DNS name".to_owned(),
-            _ => one.names.join(" "),
-        };
-        let (file, expires) = (one.file.display(), date(one.expires));
-        let role = if at == 0 { " (default)" } else { "" };
-        tracing::info!("certificate {file}{role} for {names} expires {expires}");
-    }
-    tracing::info!("certificates for mail clients: {}", set.iter().count());
-}
-
-impl ResolvesServerCert for Certificates {
-    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let schemes = hello.signature_schemes();
-        let can_sign = |key: &CertifiedKey| key.key.choose_scheme(schemes).is_some();
-        let configured = self.configured.load();
-        let set = match configured.is_empty() {
-            true => &self.self_signed,
-            false => &configured,
-        };
-        let one = set.choose(hello.server_name(), can_sign, clock::wall())?;
-        Some(Arc::clone(&one.key))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use homing_os::store::{FileKind, Store};
-
-    use super::*;
-
-    #[test]
-    fn the_stored_default_is_read() {
-        let state = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/state/state");
-        let file = Store::at(state).file(FileKind::DEFAULT_CERTIFICATES);
-        let certificates = Certificates::new(CertificateSet::default(), Vec::new(), Some(file));
-        let stored = "/etc/letsencrypt/live/mail.example.org/fullchain.pem";
-        assert_eq!(*certificates.defaults.lock(), [Path::new(stored)]);
     }
 }

@@ -23,7 +23,7 @@ use rustls::server::NoServerSessionStorage;
 
 use crate::tls::POLICY_IS_VALID;
 use crate::tls::certificate_set::date;
-use crate::tls::certificates::Certificates;
+use crate::tls::resolver::Resolver;
 use crate::tls::watch::{CertificateInUse, Purpose};
 use homing_os::files::{Mark, mark};
 use homing_settings::files::SetupError;
@@ -193,7 +193,7 @@ impl ClientAuthorities {
     pub fn server(
         &self,
         demand: CertificateDemand,
-        certificates: &Arc<Certificates>,
+        certificates: &Arc<Resolver>,
         policy: &TlsPolicy,
     ) -> ServerConfigs {
         let verifier = self.trust.verifier(demand == CertificateDemand::Required);

@@ -6,18 +6,28 @@
 //! | `certificate_set` | the choice for a client |
 //! | `certificate_files` | the files |
 //! | `certificate_pattern` | paths with `*`, and the search for their files |
+//! | `certificate_check` | reads them all, for `homing check` |
+//! | `scanner` | notices which files have changed |
+//! | `keys` | keys that are loaded at their first use |
+//! | `resolver` | gives a handshake its certificate |
+//! | `default_certificate` | which one clients without SNI get |
 //! | `own_certificate` | that of a proxy whose settings have none |
 //! | `client_authorities` | the CAs and CRLs of clients' certificates |
 //! | `status` | what operators see of certificates, CRLs and TLS checks |
 //! | `watch` | the list of all certificates in use, also those of other layers |
 //! | `tickets` | the keys of session tickets |
 
+pub mod certificate_check;
 pub mod certificate_files;
 pub mod certificate_pattern;
 pub mod certificate_set;
 pub mod certificates;
 pub(crate) mod client_authorities;
+mod default_certificate;
+pub(crate) mod keys;
 pub(crate) mod own_certificate;
+pub(crate) mod resolver;
+pub mod scanner;
 pub mod status;
 pub(crate) mod tickets;
 pub mod watch;
@@ -31,7 +41,7 @@ use homing_wire::tls::TlsPolicy;
 use rustls::{ServerConfig, SignatureAlgorithm};
 
 use crate::tls::certificate_set::CertificateSet;
-use crate::tls::certificates::Certificates;
+use crate::tls::resolver::Resolver;
 use crate::tls::tickets::{TicketKeys, Ticketer};
 use homing_settings::files::SetupError;
 
@@ -40,7 +50,7 @@ pub(super) const POLICY_IS_VALID: &str = "the settings leave a suite and a group
 
 /// TLS for clients. A resumed session needs no signature, and in TLS 1.2 no key exchange either.
 pub(super) fn server(
-    certificates: &Arc<Certificates>,
+    certificates: &Arc<Resolver>,
     tickets: &Arc<TicketKeys>,
     policy: &TlsPolicy,
 ) -> ServerConfigs {
@@ -74,7 +84,7 @@ pub(super) fn for_hello(configs: &ServerConfigs, hello: &[u8]) -> Arc<ServerConf
 /// # Errors
 /// No client could use TLS 1.2, though `ssl_min_protocol` allows it.
 pub fn check_suites(config: &Config, set: &CertificateSet) -> Result<(), SetupError> {
-    let mut keys = Vec::from_iter(set.iter().map(|it| it.key.key.algorithm()));
+    let mut keys = Vec::from_iter(set.fallbacks().iter().map(|one| one.kind.algorithm()));
     if config.ssl_server_cert_file.is_empty() {
         keys.push(SignatureAlgorithm::ECDSA);
     }

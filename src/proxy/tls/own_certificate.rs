@@ -6,13 +6,12 @@ use std::io;
 use std::path::Path;
 
 use homing_os::clock;
-use homing_settings::Certificate;
+use homing_tls::chain::Chain;
 use homing_tls::pem;
 use rustls::pki_types::ServerName;
 use zeroize::Zeroizing;
 
-use crate::tls::certificate_files::Content;
-use crate::tls::certificate_set::CertificateSet;
+use crate::tls::certificate_set::{CertificateSet, ChainJudge, Place};
 use homing_os::store::StoredFile;
 
 /// A certificate and its key.
@@ -71,16 +70,17 @@ fn read(name: &str, file: &Path) -> io::Result<Option<(CertificateSet, Pem)>> {
 }
 
 fn set_of(file: &Path, pem: &str) -> CertificateSet {
-    let content = Content {
-        pair: Certificate {
-            cert: file.to_owned(),
-            key: file.to_owned(),
-        },
-        found: false,
-        files: Ok((pem.into(), pem.into())),
-    };
-    let none = CertificateSet::default();
-    CertificateSet::of(&[content], &none, Default::default, clock::wall()).0
+    let mut set = CertificateSet::default();
+    if let Ok(chain) = Chain::of(file.display(), pem.as_bytes(), pem.as_bytes()) {
+        let place = Place {
+            source: 0,
+            file: file.into(),
+        };
+        let certificate = ChainJudge::trusting(Default::default).resident(&place, chain);
+        set.update(place, 0, Ok(certificate), clock::wall());
+        set.use_fallbacks(set.find_fallbacks(clock::wall()));
+    }
+    set
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use homing_mail::Protocol;
 use homing_wire::identity::BackendService;
 use homing_wire::metrics::Exposition;
 
-use super::certificates::CertificateStatus;
+use super::certificate_set::CertificateStatus;
 use super::client_authorities::CrlStatus;
 use super::watch::CertificateWatch;
 
@@ -107,7 +107,16 @@ pub struct TlsStatus {
 
 impl TlsStatus {
     pub(crate) fn write_metrics(&self, out: &mut Exposition) {
-        let end = self.certificates.load().expires.map(|end| end.0);
+        let certificates = self.certificates.load();
+        let help = "Certificates for mail clients that are in use.";
+        out.gauge("homing_mail_certificates", help, certificates.count);
+        let help = "Certificates for mail clients that are unusable, expired, incomplete or badly renewed.";
+        out.gauge(
+            "homing_mail_certificate_warnings",
+            help,
+            certificates.warning_count,
+        );
+        let end = certificates.expires.map(|end| end.0);
         let help = "When the first certificate for mail clients expires, seconds since 1970.";
         out.gauge("homing_mail_certificate_expiry_seconds", help, end);
         let end = self.crls.load().expires.map(|end| end.0);

@@ -165,7 +165,7 @@ impl fmt::Display for CertificateInUse {
 /// The part of the process that keeps some entries of the [`CertificateWatch`] current.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reporter {
-    /// Control, when it has read the certificates for mail clients.
+    /// The thread `certificates`.
     MailFiles,
     /// Control, at the start and after a reload: the ring and HTTP.
     Configuration,

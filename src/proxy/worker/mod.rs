@@ -239,7 +239,7 @@ impl Worker {
     fn drive_woken(&mut self, now: Mono) {
         for client in take(&mut self.woken) {
             match client {
-                Token::Client(key) => self.with_login(key, now, Login::drive),
+                Token::Client(key) => self.with_login(key, now, Login::wake),
                 Token::RoutedClient(key) => {
                     self.heed_permit();
                     self.routed.wake(key, &mut self.thread, now);

@@ -1,354 +1,262 @@
-//! The certificates for mail clients at one time: which one a client gets, and what is wrong with them.
+//! The certificates for mail clients: which one a client gets, and what a changed file does to them.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `certificate` | what is kept of one |
+//! | `status` | what is wrong with them, and when they expire |
+//! | `site_names` | tells the site's own from those of customers |
 
+mod certificate;
 mod site_names;
+mod status;
 
-use std::cell::LazyCell;
-use std::collections::{BTreeSet, HashMap, HashSet};
-use std::path::{Path, PathBuf};
+use std::collections::{BTreeMap, HashMap};
+use std::hash::{BuildHasher, RandomState};
+use std::mem::take;
 use std::sync::Arc;
 
-use rustls::sign::CertifiedKey;
-
-use super::watch::{CertificateInUse, Impact, Purpose};
-use crate::tls::certificate_files::{CertificateFileError, Content};
 use homing_core::Wall;
-use homing_core::availability::{CertificateDefect, CertificateWarning};
-use homing_tls::chain::{CertificateFacts, Chain};
-use homing_tls::expiry::{Expiry, MAX_NAMES, renew_by};
-use site_names::site_names;
+use homing_tls::skim::KeyKind;
 
-/// 9999-12-31: certificates without an end have this one.
-const NEVER: Wall = Wall(253_402_300_799);
+pub(crate) use self::certificate::{ChainJudge, Place, ServerCertificate};
+pub use self::status::CertificateStatus;
+use crate::tls::certificate_files::CertificateFileError;
 
-/// A certificate with its key.
-#[derive(Debug)]
-pub(crate) struct ServerCertificate {
-    pub file: PathBuf,
-    pub key: Arc<CertifiedKey>,
-    /// The servers that it is for, in lower case.
-    pub names: Vec<String>,
-    /// When the certificate or one of its intermediates expires.
-    pub expires: Wall,
-    renew_by: Wall,
-    not_before: Wall,
-    /// The intermediate, if that expires first.
-    expiring_issuer: Option<String>,
-    intermediates: Vec<String>,
-    missing_issuer: Option<CertificateDefect>,
-}
-
-impl ServerCertificate {
-    /// `is_root` says whether this system trusts a CA of that name.
-    fn new(file: &Path, chain: Chain, is_root: &dyn Fn(&str) -> bool) -> ServerCertificate {
-        let leaf = chain.path.first();
-        // Clients need no cross-signed copy of a root that they have, and nothing above it.
-        let above = chain.path.iter().skip(1);
-        let above = above.take_while(|it| !it.is_self_issued() && !is_root(&it.subject));
-        let needed: Vec<_> = leaf.into_iter().chain(above).collect();
-        let has_root = needed.len() < chain.path.len();
-        let expiring = needed.iter().enumerate().min_by_key(|(_, it)| it.not_after);
-        ServerCertificate {
-            file: file.to_owned(),
-            names: names(&chain.key),
-            expires: expiring.map_or(NEVER, |(_, it)| Wall(it.not_after)),
-            renew_by: expiring.map_or(NEVER, |(_, first)| renew_by(first)),
-            not_before: Wall(needed.iter().map(|it| it.not_before).max().unwrap_or(0)),
-            expiring_issuer: expiring.and_then(|(at, it)| (at > 0).then(|| it.subject.clone())),
-            intermediates: needed.iter().skip(1).map(|it| it.subject.clone()).collect(),
-            missing_issuer: missing_issuer(&chain.path, is_root).filter(|_| !has_root),
-            key: Arc::new(chain.key),
-        }
-    }
-
-    fn is_valid(&self, now: Wall) -> bool {
-        self.not_before <= now && now < self.expires
-    }
-
-    fn defect(&self, now: Wall) -> Option<CertificateDefect> {
-        if self.expires <= now {
-            let (on, issuer) = (date(self.expires), self.expiring_issuer.clone());
-            return Some(CertificateDefect::Expired { on, issuer });
-        }
-        if now < self.not_before {
-            let from = date(self.not_before);
-            return Some(CertificateDefect::NotYetValid { from });
-        }
-        self.missing_issuer.clone()
-    }
-
-    /// Whether this certificate must not replace `old`.
-    fn is_worse_than(&self, old: &ServerCertificate, now: Wall) -> bool {
-        old.is_valid(now) && (!self.is_valid(now) || self.has_lost_chain_of(old))
-    }
-
-    /// An issuer that may be a private root is no reason to keep the old one: its key may be compromised.
-    fn has_lost_chain_of(&self, old: &ServerCertificate) -> bool {
-        let Some(CertificateDefect::MissingIssuer { issuer, is_certain }) = &self.missing_issuer
-        else {
-            return false;
-        };
-        old.intermediates
-            .iter()
-            .any(|it| *is_certain || it == issuer)
-    }
-}
-
-/// Only this system's roots are known here, so a private chain with an intermediate counts as complete.
-fn missing_issuer(
-    path: &[CertificateFacts],
-    is_root: &dyn Fn(&str) -> bool,
-) -> Option<CertificateDefect> {
-    let last = path.last().filter(|it| !it.is_self_issued())?;
-    let is_public = last.names_issuer_url;
-    let is_missing = (path.len() == 1 || is_public) && !is_root(&last.issuer);
-    is_missing.then(|| CertificateDefect::MissingIssuer {
-        issuer: last.issuer.clone(),
-        // An intermediate's issuer may be a root that this system lacks.
-        is_certain: is_public && path.len() == 1,
-    })
-}
-
-fn names(key: &CertifiedKey) -> Vec<String> {
-    let Some(Ok(certificate)) = key.cert.first().map(webpki::EndEntityCert::try_from) else {
-        return Vec::new();
-    };
-    let names = certificate.valid_dns_names();
-    names.map(str::to_lowercase).collect()
-}
+/// Certificates of each type of key that stand by for clients without a known server name.
+const FALLBACKS_OF_KIND: usize = 8;
 
 /// Formats a time as `2027-01-31 12:00 UTC`.
 pub(crate) fn date(time: Wall) -> String {
     homing_tls::certificate_date(time.0)
 }
 
-/// All certificates.
-#[derive(Debug, Default)]
+/// All certificates. A change or a choice costs the same however many there are.
+#[derive(Clone, Debug, Default)]
 pub struct CertificateSet {
-    /// The first is for clients that ask for no server, or for an unknown one.
-    all: Vec<Arc<ServerCertificate>>,
-    /// The indexes of the certificates, by name; `*.example.org` is `.example.org`.
-    by_name: HashMap<String, Vec<usize>>,
-    /// Certificates that stay in use although their files have changed, and what is wrong with those.
-    kept: Vec<(Arc<ServerCertificate>, Renewal)>,
+    files: BTreeMap<Place, Entry>,
+    /// By the keyed hash of a name, the preferred one first; `*.example.org` is `.example.org`.
+    by_name: HashMap<u64, Box<[Arc<ServerCertificate>]>>,
+    name_hasher: RandomState,
+    /// The file that comes before all others, whatever its name.
+    preferred: Option<Place>,
+    /// For clients that ask for no server, or for an unknown one. The default is the first.
+    fallbacks: Vec<Arc<ServerCertificate>>,
 }
 
-/// What has taken the place of a good certificate in its file.
-#[derive(Debug)]
-enum Renewal {
-    Unreadable(String),
-    Worse(Arc<ServerCertificate>),
+/// What one pair of files has given.
+#[derive(Clone, Debug)]
+struct Entry {
+    /// The hash of what the files hold now.
+    digest: u64,
+    current: Result<Arc<ServerCertificate>, Box<CertificateFileError>>,
+    /// An earlier certificate that stays in use, since the files are worse now.
+    kept: Option<Arc<ServerCertificate>>,
+}
+
+impl Entry {
+    /// Both are served, the preferred one first: the new one may become valid, and the old one will expire.
+    fn certificates(&self) -> impl Iterator<Item = &Arc<ServerCertificate>> {
+        let both = match (self.current.as_ref().ok(), self.kept.as_ref()) {
+            (Some(new), Some(old)) if new.has_lost_chain_of(old) => [Some(old), Some(new)],
+            (new, old) => [new, old],
+        };
+        both.into_iter().flatten()
+    }
 }
 
 impl CertificateSet {
-    /// The certificates that can be used, and what is wrong with the others. A certificate of `before` stays if its
-    /// file is worse now. `roots` gives the names of the CAs that this system trusts.
-    pub fn of(
-        contents: &[Content],
-        before: &CertificateSet,
-        roots: impl FnOnce() -> HashSet<String>,
+    /// Takes what the files at `place` hold now. Their earlier certificate stays if that is better.
+    pub(crate) fn update(
+        &mut self,
+        place: Place,
+        digest: u64,
+        read: Result<ServerCertificate, CertificateFileError>,
         now: Wall,
-    ) -> (CertificateSet, Vec<CertificateFileError>) {
-        let roots = LazyCell::new(roots);
-        let is_root = |name: &str| roots.contains(name);
-        let mut earlier = HashMap::<&Path, Vec<_>>::new();
-        for one in &before.all {
-            earlier.entry(&one.file).or_default().push(one);
+    ) {
+        let old = best(self.at(&place), now).cloned();
+        let kept = old.filter(|old| {
+            read.as_ref()
+                .ok()
+                .is_none_or(|new| new.is_worse_than(old, now))
+        });
+        self.remove(&place);
+        let current = read.map(Arc::new).map_err(Box::new);
+        self.insert(
+            place,
+            Entry {
+                digest,
+                current,
+                kept,
+            },
+        );
+    }
+
+    fn insert(&mut self, place: Place, entry: Entry) {
+        let is_preferred = |place: &Place| self.preferred.as_ref() == Some(place);
+        let rank = (!is_preferred(&place), &place);
+        for one in entry.certificates() {
+            for name in one.names() {
+                let hash = self.hash(name);
+                let listed = self.by_name.entry(hash).or_default();
+                let mut list = take(listed).into_vec();
+                let index = list
+                    .partition_point(|other| (!is_preferred(&other.place), &other.place) <= rank);
+                list.reserve_exact(1);
+                list.insert(index, Arc::clone(one));
+                *listed = list.into();
+            }
         }
-        let (mut set, mut faults) = (CertificateSet::default(), Vec::new());
-        for content in contents {
-            let file = &content.pair.cert;
-            let old = earlier.get(file.as_path()).into_iter().flatten();
-            let old = best(old.copied(), now);
-            match (content.chain(), old) {
-                (Ok(chain), old) => {
-                    let new = Arc::new(ServerCertificate::new(file, chain, &is_root));
-                    set.add_renewed(new, old, now);
-                }
-                (Err(error), old) => {
-                    if let Some(old) = old {
-                        set.add(old);
-                        let renewal = Renewal::Unreadable(error.to_string());
-                        set.kept.push((Arc::clone(old), renewal));
-                    }
-                    faults.push(error);
+        self.files.insert(place, entry);
+    }
+
+    pub(crate) fn remove(&mut self, place: &Place) {
+        let entry = self.files.remove(place);
+        for one in entry.iter().flat_map(Entry::certificates) {
+            for name in one.names() {
+                let hash = self.hash(name);
+                let mut list = self.by_name.remove(&hash).unwrap_or_default().into_vec();
+                list.retain(|other| !Arc::ptr_eq(other, one));
+                if !list.is_empty() {
+                    self.by_name.insert(hash, list.into());
                 }
             }
         }
-        (set, faults)
     }
 
-    /// Both stay if the new one is worse: it may become valid, and the old one will expire.
-    fn add_renewed(
-        &mut self,
-        new: Arc<ServerCertificate>,
-        old: Option<&Arc<ServerCertificate>>,
-        now: Wall,
-    ) {
-        let Some(old) = old.filter(|old| new.is_worse_than(old, now)) else {
-            return self.add(&new);
-        };
-        match new.has_lost_chain_of(old) {
-            true => [old, &new].map(|one| self.add(one)),
-            false => [&new, old].map(|one| self.add(one)),
-        };
-        self.kept.push((Arc::clone(old), Renewal::Worse(new)));
+    fn hash(&self, name: &str) -> u64 {
+        self.name_hasher
+            .hash_one(name.strip_prefix('*').unwrap_or(name))
     }
 
-    fn add(&mut self, one: &Arc<ServerCertificate>) {
-        for name in &one.names {
-            let name = name.strip_prefix('*').unwrap_or(name).to_owned();
-            self.by_name.entry(name).or_default().push(self.all.len());
+    /// Puts the certificate at `place` before all others.
+    pub(crate) fn prefer(&mut self, place: Option<Place>) {
+        let moved = [self.preferred.clone(), place.clone()]
+            .into_iter()
+            .flatten();
+        let mut entries = Vec::new();
+        for place in moved {
+            entries.extend(
+                self.files
+                    .get(&place)
+                    .map(|entry| (place.clone(), entry.clone())),
+            );
+            self.remove(&place);
         }
-        self.all.push(Arc::clone(one));
+        self.preferred = place;
+        for (place, entry) in entries {
+            self.insert(place, entry);
+        }
+    }
+
+    /// Of each type of key the first certificate, and the next few that have not expired. Visits all certificates, and
+    /// so is apart from [`CertificateSet::use_fallbacks`], which locks handshakes out.
+    pub(crate) fn find_fallbacks(&self, now: Wall) -> Vec<Arc<ServerCertificate>> {
+        let mut counts = BTreeMap::<KeyKind, usize>::new();
+        let preferred = self.preferred.iter().flat_map(|place| self.at(place));
+        let fallbacks = preferred.chain(self.iter()).filter(|one| {
+            let count = counts.entry(one.kind).or_default();
+            let is_wanted = *count == 0 || (*count < FALLBACKS_OF_KIND && now < one.expires);
+            *count += usize::from(is_wanted);
+            is_wanted
+        });
+        fallbacks.cloned().collect()
+    }
+
+    /// Completes a round of changes with the result of [`CertificateSet::find_fallbacks`].
+    pub(crate) fn use_fallbacks(&mut self, fallbacks: Vec<Arc<ServerCertificate>>) {
+        self.fallbacks = fallbacks;
+    }
+
+    /// The default certificate, and behind it at least one for each other type of key.
+    pub(crate) fn fallbacks(&self) -> &[Arc<ServerCertificate>] {
+        &self.fallbacks
     }
 
     /// Whether there is one for a server of this name.
     pub fn is_for(&self, name: &str) -> bool {
-        self.by_name.contains_key(&name.to_lowercase())
+        self.by_name.contains_key(&self.hash(&name.to_lowercase()))
     }
 
     /// Whether there is none.
     pub fn is_empty(&self) -> bool {
-        self.all.is_empty()
+        self.fallbacks.is_empty()
+    }
+
+    /// Whether the files at `place` held the same when they were last read.
+    pub(crate) fn has_digest(&self, place: &Place, digest: u64) -> bool {
+        self.files
+            .get(place)
+            .is_some_and(|entry| entry.digest == digest)
+    }
+
+    /// All files, also the unusable ones.
+    pub(crate) fn places(&self) -> impl ExactSizeIterator<Item = &Place> {
+        self.files.keys()
+    }
+
+    /// The certificate that the files at `place` hold now.
+    pub(crate) fn newest_at(&self, place: &Place) -> Option<&Arc<ServerCertificate>> {
+        self.files.get(place)?.current.as_ref().ok()
+    }
+
+    /// Why the files at `place` cannot be used.
+    pub(crate) fn error_at(&self, place: &Place) -> Option<&CertificateFileError> {
+        self.files
+            .get(place)?
+            .current
+            .as_ref()
+            .err()
+            .map(Box::as_ref)
+    }
+
+    /// What is wrong with each pair of files that cannot be used.
+    pub fn errors(&self) -> impl Iterator<Item = &CertificateFileError> {
+        self.files
+            .values()
+            .filter_map(|entry| entry.current.as_ref().err().map(Box::as_ref))
+    }
+
+    /// The certificates that have come from `place`.
+    pub(crate) fn at<'s>(
+        &'s self,
+        place: &Place,
+    ) -> impl Iterator<Item = &'s Arc<ServerCertificate>> + use<'s> {
+        self.files
+            .get(place)
+            .into_iter()
+            .flat_map(Entry::certificates)
     }
 
     /// The certificates, in the order of the files.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<ServerCertificate>> {
-        self.all.iter()
+        self.files.values().flat_map(Entry::certificates)
     }
 
     /// The certificates for a server, its own before a wildcard's.
-    fn named(&self, server: &str) -> impl Iterator<Item = &Arc<ServerCertificate>> {
+    fn named<'s, 'n>(
+        &'s self,
+        server: &'n str,
+    ) -> impl Iterator<Item = &'s Arc<ServerCertificate>> + use<'s, 'n> {
         let domain = server.find('.').map_or("", |at| &server[at..]);
-        let all = [self.by_name.get(server), self.by_name.get(domain)];
-        let all = all.into_iter().flatten().flatten();
-        all.filter_map(|&at| self.all.get(at))
-    }
-
-    /// From when on some server has no certificate that is still valid. `None`: there are none.
-    pub fn expires(&self) -> Option<Wall> {
-        let last_of = |name: &String| self.named(name).map(|one| one.expires).max();
-        let of_all = self.all.iter().map(|one| one.expires).max();
-        self.by_name.keys().filter_map(last_of).chain(of_all).min()
-    }
-
-    /// Each certificate, the one that expires first at the front.
-    pub fn files(&self) -> Vec<CertificateInUse> {
-        let Some(default) = self.all.first() else {
-            return Vec::new();
-        };
-        let of_site = site_names(&default.names, self.all.iter().flat_map(|one| &one.names));
-        let mut files = Vec::from_iter(self.all.iter().map(|one| CertificateInUse {
-            purpose: Purpose::Mail,
-            impact: self.impact(one, &of_site),
-            expiry: Expiry {
-                expires: one.expires,
-                renew_by: one.renew_by,
-                names: one.names.iter().take(MAX_NAMES).cloned().collect(),
-                intermediate: one.expiring_issuer.clone(),
-            },
-            file: Some(one.file.clone()),
-            servers: Vec::new(),
-        }));
-        files.sort_by_key(|file| file.expiry.expires);
-        files
-    }
-
-    /// The default certificate is the site's own, and so is any other for a name `of_site`. The rest are customers'.
-    fn impact(&self, one: &Arc<ServerCertificate>, of_site: &BTreeSet<&String>) -> Impact {
-        let takes_over = |other: &Arc<ServerCertificate>| {
-            other.is_valid(one.expires) && other.key.key.algorithm() == one.key.key.algorithm()
-        };
-        if !one.names.is_empty()
-            && one
-                .names
-                .iter()
-                .all(|name| self.named(name).any(takes_over))
-        {
-            return Impact::None;
-        }
-        match Arc::ptr_eq(one, &self.all[0]) || one.names.iter().any(|name| of_site.contains(name))
-        {
-            true => Impact::Logins,
-            false => Impact::Customer,
-        }
-    }
-
-    /// How many starts and ends of validity have passed. [`CertificateSet::warnings`] changes only with this.
-    pub(crate) fn dates_passed(&self, now: Wall) -> usize {
-        let dates = self.all.iter().flat_map(|it| [it.not_before, it.expires]);
-        dates.filter(|&date| date <= now).count()
-    }
-
-    /// The certificates that clients get, some more than once. One that another has superseded is left out.
-    fn served(&self, now: Wall) -> impl Iterator<Item = &Arc<ServerCertificate>> {
-        // A client may understand only one type of key.
-        let of_name = move |name| {
-            self.named(name).filter_map(move |one| {
-                let algorithm = one.key.key.algorithm();
-                best(
-                    self.named(name)
-                        .filter(|it| it.key.key.algorithm() == algorithm),
-                    now,
-                )
-            })
-        };
-        let of_names = self.by_name.keys().map(String::as_str).flat_map(of_name);
-        of_names.chain(best(self.all.iter(), now))
-    }
-
-    /// The certificates that clients get, whose renewal is overdue, and that are valid `now` but not `later`. The first
-    /// to expire comes first.
-    pub fn expiring(&self, now: Wall, later: Wall) -> Vec<CertificateInUse> {
-        let served = BTreeSet::from_iter(self.served(now).map(|one| Some(&one.file)));
-        let mut files = self.files();
-        files.retain(|CertificateInUse { file, expiry, .. }| {
-            served.contains(&file.as_ref())
-                && expiry.renew_by <= now
-                && (now..=later).contains(&expiry.expires)
-        });
-        files
-    }
-
-    /// What is wrong with certificates that clients get, and with renewals.
-    pub fn warnings(&self, now: Wall) -> BTreeSet<CertificateWarning> {
-        let served = self.served(now);
-        let warning = |one: &ServerCertificate, defect| CertificateWarning {
-            file: one.file.display().to_string(),
-            defect,
-        };
-        let defects = served.filter_map(|one| Some(warning(one, one.defect(now)?)));
-        let renewals = self.kept(now).map(|(old, why)| {
-            let until = date(old.expires);
-            warning(old, CertificateDefect::Renewal { why, until })
-        });
-        defects.chain(renewals).collect()
-    }
-
-    /// Valid certificates that only this process still has, each with what is wrong with its file.
-    pub(crate) fn kept(&self, now: Wall) -> impl Iterator<Item = (&ServerCertificate, String)> {
-        self.kept.iter().filter_map(move |(old, renewal)| {
-            let why = match renewal {
-                Renewal::Unreadable(why) if now < old.expires => why.clone(),
-                Renewal::Worse(new) if new.is_worse_than(old, now) => new.defect(now)?.to_string(),
-                _ => return None,
-            };
-            Some((&**old, why))
-        })
+        let names = [server, domain].into_iter().filter(|name| !name.is_empty());
+        names
+            .filter_map(|name| self.by_name.get(&self.hash(name)))
+            .flatten()
     }
 
     /// The one for a client that asks for `server` and understands what `can_sign` says.
     pub(crate) fn choose(
         &self,
         server: Option<&str>,
-        can_sign: impl Fn(&CertifiedKey) -> bool,
+        can_sign: impl Fn(KeyKind) -> bool,
         now: Wall,
     ) -> Option<&Arc<ServerCertificate>> {
         let server = server.map(str::to_lowercase).unwrap_or_default();
-        let is_usable = |one: &&Arc<ServerCertificate>| can_sign(&one.key);
-        let of_server = best(self.named(&server).filter(is_usable), now);
-        let of_all = || best(self.all.iter().filter(is_usable), now);
-        of_server.or_else(of_all).or(self.all.first())
+        let has_key = |one: &&Arc<ServerCertificate>| one.key.failure().is_none();
+        let is_usable = |one: &&Arc<ServerCertificate>| can_sign(one.kind) && has_key(one);
+        best(self.named(&server).filter(is_usable), now)
+            .or_else(|| best(self.fallbacks.iter().filter(is_usable), now))
+            .or_else(|| self.fallbacks.iter().find(has_key))
     }
 }
 

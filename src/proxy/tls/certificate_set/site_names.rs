@@ -21,9 +21,9 @@ const REGISTRIES: [&str; 9] = ["ac", "co", "com", "edu", "gov", "ne", "net", "or
 
 /// Of `all` names, those of the `default` certificate and their neighbours in the same domains.
 pub(super) fn site_names<'a>(
-    default: &'a [String],
-    all: impl Iterator<Item = &'a String>,
-) -> BTreeSet<&'a String> {
+    default: &[&'a str],
+    all: impl Iterator<Item = &'a str>,
+) -> BTreeSet<&'a str> {
     let domains = BTreeSet::from_iter(default.iter().map(|name| domain(name)));
     let mut names = BTreeSet::from_iter(all.filter(|name| domains.contains(domain(name))));
     if names.len() > HANDFUL {

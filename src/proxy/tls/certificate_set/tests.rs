@@ -1,9 +1,15 @@
+use std::collections::HashSet;
+use std::path::Path;
+
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, CustomExtension, DnType, IsCa, KeyPair,
     date_time_ymd,
 };
 
 use super::*;
+use crate::tls::certificate_files::Content;
+use crate::tls::watch::Impact;
+use homing_core::availability::CertificateDefect;
 use homing_kit::authority::Pem;
 use homing_settings::Certificate;
 
@@ -54,7 +60,18 @@ fn content(file: &str, name: &str, years: (i32, i32)) -> Content {
 
 fn renewed(before: &CertificateSet, contents: &[Content]) -> CertificateSet {
     let roots = || HashSet::from(["CN=known".to_owned()]);
-    CertificateSet::of(contents, before, roots, NOW).0
+    let mut judge = ChainJudge::trusting(roots);
+    let mut set = before.clone();
+    for (source, content) in contents.iter().enumerate() {
+        let place = Place {
+            source,
+            file: content.pair.cert.as_path().into(),
+        };
+        let read = content.chain().map(|chain| judge.resident(&place, chain));
+        set.update(place, 0, read, NOW);
+    }
+    set.use_fallbacks(set.find_fallbacks(NOW));
+    set
 }
 
 fn set(contents: &[Content]) -> CertificateSet {
@@ -85,7 +102,7 @@ fn each_server_has_its_certificate() {
         (None, "first"),
     ] {
         assert_eq!(
-            chosen(&set, server, NOW).file,
+            &*chosen(&set, server, NOW).place.file,
             Path::new(file),
             "{server:?}"
         );
@@ -101,7 +118,7 @@ fn an_expired_one_makes_way_for_another_of_its_server() {
     let old = || content("old", "a.b.example", (2010, 2020));
     for name in ["a.b.example", "*.b.example"] {
         let both = set(&[old(), content("new", name, (2010, 2030))]);
-        let file = |server, now| chosen(&both, server, now).file.to_str().unwrap();
+        let file = |server, now| chosen(&both, server, now).place.file.to_str().unwrap();
         let server = Some("a.b.example");
         assert_eq!(file(server, Wall(Y2020.0 - 1)), "old");
         assert_eq!([file(server, NOW), file(None, NOW)], ["new", "new"]);
@@ -196,7 +213,7 @@ fn an_unusable_renewal_never_replaces_a_good_certificate() {
             "{said:?}"
         );
         let mended = renewed(&after, &[whole((2020, 2032))]);
-        assert_eq!((mended.all.len(), warnings(&mended, NOW)), (1, vec![]));
+        assert_eq!((mended.iter().count(), warnings(&mended, NOW)), (1, vec![]));
     }
 }
 
@@ -244,7 +261,7 @@ fn a_handful_of_names_beside_the_default_are_the_sites_own() {
                 .split(' ')
                 .map(|name| content(name, name, (2020, 2030))),
         );
-        let files = set(&contents).files().into_iter();
+        let files = set(&contents).status(NOW).files.into_iter();
         Vec::from_iter(
             files
                 .filter(|file| file.impact == Impact::Logins)

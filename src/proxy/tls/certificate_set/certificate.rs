@@ -1,0 +1,190 @@
+//! What is kept in memory of one certificate.
+
+use std::cell::LazyCell;
+use std::collections::{BTreeSet, HashSet};
+use std::path::Path;
+use std::sync::Arc;
+
+use homing_core::Wall;
+use homing_core::availability::CertificateDefect;
+use homing_tls::chain::{CertificateFacts, Chain};
+use homing_tls::expiry::renew_by;
+use homing_tls::skim::{KeyKind, Outline};
+use homing_tls::trust;
+
+use super::date;
+use crate::tls::keys::Key;
+
+/// 9999-12-31: certificates without an end have this one.
+const NEVER: Wall = Wall(253_402_300_799);
+/// Where Debian, Red Hat and SUSE keep the CAs that the system trusts.
+const ROOT_BUNDLES: [&str; 3] = [
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/ca-bundle.pem",
+];
+
+/// Where a certificate comes from. Of two that fit a client, the one that sorts first is served.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Place {
+    /// The index of the pair in the settings.
+    pub source: usize,
+    pub file: Arc<Path>,
+}
+
+/// A certificate with its key.
+#[derive(Debug)]
+pub(crate) struct ServerCertificate {
+    pub place: Place,
+    pub key: Key,
+    pub kind: KeyKind,
+    /// When the certificate or one of its intermediates expires.
+    pub expires: Wall,
+    pub(super) renew_by: Wall,
+    pub(super) not_before: Wall,
+    pub(super) issuers: Arc<Issuers>,
+    names: Box<str>,
+}
+
+/// What a chain has above its first certificate. Certificates of one CA share this.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Issuers {
+    /// The intermediate, if that expires first.
+    pub expiring: Option<String>,
+    intermediates: Vec<String>,
+    missing: Option<CertificateDefect>,
+}
+
+impl ServerCertificate {
+    /// The servers that the certificate is for, in lower case.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.names.split_terminator(' ')
+    }
+
+    pub(super) fn is_valid(&self, now: Wall) -> bool {
+        self.not_before <= now && now < self.expires
+    }
+
+    pub(super) fn defect(&self, now: Wall) -> Option<CertificateDefect> {
+        if self.expires <= now {
+            return Some(CertificateDefect::Expired {
+                on: date(self.expires),
+                issuer: self.issuers.expiring.clone(),
+            });
+        }
+        if now < self.not_before {
+            let from = date(self.not_before);
+            return Some(CertificateDefect::NotYetValid { from });
+        }
+        self.issuers.missing.clone()
+    }
+
+    /// Whether this certificate must not replace `old`.
+    pub(super) fn is_worse_than(&self, old: &ServerCertificate, now: Wall) -> bool {
+        old.is_valid(now) && (!self.is_valid(now) || self.has_lost_chain_of(old))
+    }
+
+    /// An issuer that may be a private root is no reason to keep the old one: its key may be compromised.
+    pub(super) fn has_lost_chain_of(&self, old: &ServerCertificate) -> bool {
+        let Some(CertificateDefect::MissingIssuer { issuer, is_certain }) = &self.issuers.missing
+        else {
+            return false;
+        };
+        old.issuers
+            .intermediates
+            .iter()
+            .any(|subject| *is_certain || subject == issuer)
+    }
+}
+
+/// Judges chains by the CAs that this system trusts. Make one for each round of changes: it reads those only once.
+pub(crate) struct ChainJudge {
+    roots: LazyCell<HashSet<String>>,
+    known: BTreeSet<Arc<Issuers>>,
+}
+
+impl Default for ChainJudge {
+    fn default() -> ChainJudge {
+        ChainJudge::trusting(system_roots)
+    }
+}
+
+impl ChainJudge {
+    /// `roots` gives the names of the trusted CAs.
+    pub fn trusting(roots: fn() -> HashSet<String>) -> ChainJudge {
+        ChainJudge {
+            roots: LazyCell::new(roots),
+            known: BTreeSet::new(),
+        }
+    }
+
+    /// A certificate whose key stays in memory.
+    pub fn resident(&mut self, place: &Place, chain: Chain) -> ServerCertificate {
+        self.certificate(
+            place,
+            Outline::from(&chain),
+            Key::Resident(Arc::new(chain.key)),
+        )
+    }
+
+    pub fn certificate(&mut self, place: &Place, outline: Outline, key: Key) -> ServerCertificate {
+        let Outline { kind, names, path } = outline;
+        // Clients need no cross-signed copy of a root that they have, and nothing above it.
+        let above = path.iter().skip(1);
+        let above =
+            above.take_while(|ca| !ca.is_self_issued() && !self.roots.contains(&ca.subject));
+        let needed = Vec::from_iter(path.first().into_iter().chain(above));
+        let has_root = needed.len() < path.len();
+        let expiring = needed
+            .iter()
+            .enumerate()
+            .min_by_key(|(_, facts)| facts.not_after);
+        let issuers = Issuers {
+            expiring: expiring
+                .and_then(|(index, facts)| (index > 0).then(|| facts.subject.clone())),
+            intermediates: needed.iter().skip(1).map(|ca| ca.subject.clone()).collect(),
+            missing: self.missing_issuer(&path).filter(|_| !has_root),
+        };
+        let issuers = self
+            .known
+            .get(&issuers)
+            .cloned()
+            .unwrap_or_else(|| Arc::new(issuers));
+        self.known.insert(Arc::clone(&issuers));
+        ServerCertificate {
+            place: place.clone(),
+            key,
+            kind,
+            expires: expiring.map_or(NEVER, |(_, first)| Wall(first.not_after)),
+            renew_by: expiring.map_or(NEVER, |(_, first)| renew_by(first)),
+            not_before: Wall(
+                needed
+                    .iter()
+                    .map(|facts| facts.not_before)
+                    .max()
+                    .unwrap_or(0),
+            ),
+            issuers,
+            names: names.into(),
+        }
+    }
+
+    /// Only this system's roots are known here, so a private chain with an intermediate counts as complete.
+    fn missing_issuer(&self, path: &[Arc<CertificateFacts>]) -> Option<CertificateDefect> {
+        let last = path.last().filter(|last| !last.is_self_issued())?;
+        let is_public = last.names_issuer_url;
+        let is_missing = (path.len() == 1 || is_public) && !self.roots.contains(&last.issuer);
+        is_missing.then(|| CertificateDefect::MissingIssuer {
+            issuer: last.issuer.clone(),
+            // An intermediate's issuer may be a root that this system lacks.
+            is_certain: is_public && path.len() == 1,
+        })
+    }
+}
+
+fn system_roots() -> HashSet<String> {
+    let bundles = ROOT_BUNDLES.map(Path::new).into_iter();
+    let roots = bundles.flat_map(trust::certificates).flatten();
+    let subject = |root| Some(CertificateFacts::of(&root)?.subject);
+    roots.filter_map(subject).collect()
+}

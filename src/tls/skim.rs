@@ -1,0 +1,299 @@
+//! Reads the names and dates of a certificate without loading its key, which takes milliseconds for RSA.
+//!
+//! Only files as ACME clients write them are understood. [`Chain::of`] judges all others, and names their faults.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use memchr::memmem::find;
+use rustls::pki_types::{CertificateDer, alg_id};
+use rustls::{SignatureAlgorithm, SignatureScheme};
+use x509_cert::der::oid::AssociatedOid;
+use x509_cert::der::{AnyRef, Decode, Tag, Tagged};
+use x509_cert::ext::pkix::{
+    AuthorityInfoAccessSyntax, AuthorityKeyIdentifier, SubjectKeyIdentifier,
+};
+use x509_cert::name::Name;
+use x509_cert::time::Time;
+
+use crate::chain::{CertificateFacts, Chain};
+use crate::pem::{content, values};
+
+/// Most intermediates that are remembered. A public CA has a dozen.
+const MAX_INTERMEDIATES: usize = 256;
+
+/// The type of a key, as far as it decides which clients understand its signatures.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum KeyKind {
+    /// RSA of any supported size.
+    Rsa,
+    /// ECDSA on the curve P-256.
+    P256,
+    /// ECDSA on the curve P-384.
+    P384,
+    /// ECDSA on the curve P-521.
+    P521,
+    /// EdDSA on Curve25519.
+    Ed25519,
+}
+
+impl KeyKind {
+    /// The signatures that such a key can make.
+    pub fn schemes(self) -> &'static [SignatureScheme] {
+        match self {
+            KeyKind::Rsa => &[
+                SignatureScheme::RSA_PSS_SHA256,
+                SignatureScheme::RSA_PSS_SHA384,
+                SignatureScheme::RSA_PSS_SHA512,
+                SignatureScheme::RSA_PKCS1_SHA256,
+                SignatureScheme::RSA_PKCS1_SHA384,
+                SignatureScheme::RSA_PKCS1_SHA512,
+            ],
+            KeyKind::P256 => &[SignatureScheme::ECDSA_NISTP256_SHA256],
+            KeyKind::P384 => &[SignatureScheme::ECDSA_NISTP384_SHA384],
+            KeyKind::P521 => &[SignatureScheme::ECDSA_NISTP521_SHA512],
+            KeyKind::Ed25519 => &[SignatureScheme::ED25519],
+        }
+    }
+
+    /// What a cipher suite of TLS 1.2 must be made for.
+    pub fn algorithm(self) -> SignatureAlgorithm {
+        match self {
+            KeyKind::Rsa => SignatureAlgorithm::RSA,
+            KeyKind::P256 | KeyKind::P384 | KeyKind::P521 => SignatureAlgorithm::ECDSA,
+            KeyKind::Ed25519 => SignatureAlgorithm::ED25519,
+        }
+    }
+}
+
+/// All that is needed to choose a certificate for a client, and to warn of it.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Outline {
+    /// The type of the certificate's key.
+    pub kind: KeyKind,
+    /// The host names in lower case, with a blank between them.
+    pub names: String,
+    /// As [`Chain::path`].
+    pub path: Vec<Arc<CertificateFacts>>,
+}
+
+impl From<&Chain> for Outline {
+    fn from(chain: &Chain) -> Outline {
+        let mut curves = [
+            KeyKind::P256,
+            KeyKind::P384,
+            KeyKind::P521,
+            KeyKind::Ed25519,
+        ]
+        .into_iter();
+        let curve = curves.find(|kind| chain.key.key.choose_scheme(kind.schemes()).is_some());
+        Outline {
+            kind: curve.unwrap_or(KeyKind::Rsa),
+            names: chain
+                .key
+                .cert
+                .first()
+                .and_then(host_names)
+                .unwrap_or_default(),
+            path: chain.path.iter().cloned().map(Arc::new).collect(),
+        }
+    }
+}
+
+/// Outlines many certificates, and parses each of their intermediates once.
+#[derive(Debug, Default)]
+pub struct Skimmer {
+    /// By the text of their PEM block.
+    intermediates: HashMap<Vec<u8>, Arc<CertificateFacts>>,
+}
+
+impl Skimmer {
+    /// Takes the contents of both files. `None`: they are unusual, or the key does not contain the certificate's
+    /// public key. Damage elsewhere in the key shows only when it is loaded.
+    pub fn outline(&mut self, cert: &[u8], key: &[u8]) -> Option<Outline> {
+        let mut certificates = blocks(cert, "CERTIFICATE")?.into_iter();
+        let der = decode(certificates.next()?)?;
+        let leaf = leaf_facts(&der)?;
+        let kind = key_kind(&leaf.public_key)?;
+        if !contains_public_key(blocks(key, "PRIVATE KEY")?.first()?, &leaf.public_key) {
+            return None;
+        }
+        let mut path = vec![Arc::new(leaf)];
+        for body in certificates {
+            let issuer = self.intermediate(body)?;
+            let last = path.last()?;
+            if last.is_self_issued() || !last.is_issued_by(&issuer) {
+                return None;
+            }
+            path.push(issuer);
+        }
+        Some(Outline {
+            kind,
+            names: host_names(&der)?,
+            path,
+        })
+    }
+
+    fn intermediate(&mut self, body: &str) -> Option<Arc<CertificateFacts>> {
+        if let Some(known) = self.intermediates.get(body.as_bytes()) {
+            return Some(Arc::clone(known));
+        }
+        if self.intermediates.len() >= MAX_INTERMEDIATES {
+            self.intermediates.clear();
+        }
+        let facts = Arc::new(CertificateFacts::of(&decode(body)?)?);
+        self.intermediates.insert(body.into(), Arc::clone(&facts));
+        Some(facts)
+    }
+}
+
+fn host_names(der: &CertificateDer<'_>) -> Option<String> {
+    let certificate = webpki::EndEntityCert::try_from(der).ok()?;
+    Some(
+        Vec::from_iter(certificate.valid_dns_names())
+            .join(" ")
+            .to_lowercase(),
+    )
+}
+
+/// The bodies of the PEM blocks whose label ends with `wanted`. `None`: the file has anything but complete blocks.
+fn blocks<'f>(file: &'f [u8], wanted: &str) -> Option<Vec<&'f str>> {
+    let until_dashes = |text: &'f str| {
+        let (before, rest) = text.split_at(memchr::memchr(b'-', text.as_bytes())?);
+        Some((before, rest.strip_prefix("-----")?))
+    };
+    let mut text = str::from_utf8(file).ok()?.trim_ascii_start();
+    let mut bodies = Vec::new();
+    while !text.is_empty() {
+        let (label, rest) = until_dashes(text.strip_prefix("-----BEGIN ")?)?;
+        let (body, rest) = until_dashes(rest)?;
+        text = until_dashes(rest.strip_prefix("END ")?)?
+            .1
+            .trim_ascii_start();
+        if label.ends_with(wanted) {
+            bodies.push(body);
+        }
+    }
+    Some(bodies)
+}
+
+/// Only for certificates: the time depends on the content.
+fn decode(body: &str) -> Option<CertificateDer<'static>> {
+    let mut joined = String::with_capacity(body.len());
+    joined.extend(body.lines());
+    BASE64_STANDARD
+        .decode(joined)
+        .ok()
+        .map(CertificateDer::from)
+}
+
+/// As [`CertificateFacts::of`], but decodes only the fields that count.
+fn leaf_facts(der: &[u8]) -> Option<CertificateFacts> {
+    let fields = Vec::from_iter(values(content(values(content(der)).next()?)));
+    let [
+        _version,
+        _serial,
+        _algorithm,
+        issuer,
+        validity,
+        subject,
+        public_key,
+        extensions,
+    ] = fields[..]
+    else {
+        return None;
+    };
+    let mut dates = values(content(validity)).map(|date| Time::from_der(date).ok());
+    let mut facts = CertificateFacts {
+        subject: Name::from_der(subject).ok()?.to_string(),
+        issuer: Name::from_der(issuer).ok()?.to_string(),
+        not_before: dates.next()??.to_unix_duration().as_secs(),
+        not_after: dates.next()??.to_unix_duration().as_secs(),
+        names_issuer_url: false,
+        public_key: public_key.to_vec(),
+        key_id: None,
+        issuer_key_id: None,
+    };
+    for extension in values(content(AnyRef::from_der(extensions).ok()?.value())) {
+        let mut parts = values(content(extension));
+        let id = value_of(parts.next()?, Tag::ObjectIdentifier)?;
+        if id == SubjectKeyIdentifier::OID.as_bytes() {
+            let value = value_of(parts.last()?, Tag::OctetString)?;
+            facts.key_id = Some(value_of(value, Tag::OctetString)?.to_vec());
+        } else if id == AuthorityKeyIdentifier::OID.as_bytes() {
+            let value = value_of(parts.last()?, Tag::OctetString)?;
+            let issuer: AuthorityKeyIdentifier = Decode::from_der(value).ok()?;
+            facts.issuer_key_id = issuer.key_identifier.map(|id| id.as_bytes().to_vec());
+        }
+        facts.names_issuer_url |= id == AuthorityInfoAccessSyntax::OID.as_bytes();
+    }
+    Some(facts)
+}
+
+fn value_of(der: &[u8], tag: Tag) -> Option<&[u8]> {
+    let any = AnyRef::from_der(der).ok()?;
+    (any.tag() == tag).then(|| any.value())
+}
+
+fn key_kind(public_key: &[u8]) -> Option<KeyKind> {
+    /// The lengths of the encoded public key for 2048 to 8192 bits.
+    const RSA_LENGTHS: std::ops::RangeInclusive<usize> = 294..=1062;
+    let algorithm = content(values(content(public_key)).next()?);
+    let known = [
+        (alg_id::RSA_ENCRYPTION, KeyKind::Rsa),
+        (alg_id::ECDSA_P256, KeyKind::P256),
+        (alg_id::ECDSA_P384, KeyKind::P384),
+        (alg_id::ECDSA_P521, KeyKind::P521),
+    ];
+    let (_, kind) = known.into_iter().find(|(id, _)| **id == *algorithm)?;
+    (kind != KeyKind::Rsa || RSA_LENGTHS.contains(&public_key.len())).then_some(kind)
+}
+
+/// Whether the base64 `body` of a private key has 18 bytes of this modulus or point. The secret is never decoded.
+fn contains_public_key(body: &str, public_key: &[u8]) -> bool {
+    // The three alignments of base64, each at two places: a line break splits at most one. RSA's exponent is behind.
+    const OFFSETS: [usize; 6] = [0, 1, 2, 18, 19, 20];
+    public_key.last_chunk::<48>().is_some_and(|tail| {
+        OFFSETS.into_iter().any(|offset| {
+            let piece = BASE64_STANDARD.encode(&tail[offset..][..18]);
+            find(body.as_bytes(), piece.as_bytes()).is_some()
+        })
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+
+    use super::*;
+    use crate::pem;
+
+    #[test]
+    fn an_outline_equals_that_of_the_loaded_chain() {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, "CA");
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let ca = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+        let other_key = pem::of_key(KeyPair::generate().unwrap().serialized_der());
+        let mut skimmer = Skimmer::default();
+        for algorithm in [
+            &rcgen::PKCS_ECDSA_P256_SHA256,
+            &rcgen::PKCS_ECDSA_P384_SHA384,
+            &rcgen::PKCS_RSA_SHA256,
+        ] {
+            let key = KeyPair::generate_for(algorithm).unwrap();
+            let mut params =
+                CertificateParams::new(["A.example".into(), "*.b.example".into()]).unwrap();
+            params.use_authority_key_identifier_extension = true;
+            let leaf = params.signed_by(&key, &ca).unwrap();
+            let key = pem::of_key(key.serialized_der());
+            let file = pem::of_certificate(leaf.der()) + &pem::of_certificate(ca.der()) + &key;
+            let file = file.as_bytes();
+            let loaded = Outline::from(&Chain::of("", file, file).unwrap());
+            assert_eq!(skimmer.outline(file, file), Some(loaded));
+            assert_eq!(skimmer.outline(file, other_key.as_bytes()), None);
+            assert_eq!(skimmer.outline(file, &file[..file.len() - 30]), None);
+        }
+    }
+}
