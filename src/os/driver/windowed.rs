@@ -43,6 +43,18 @@ impl Window {
             held: None,
         }
     }
+
+    /// How many of the `wanted` bytes may go to `io` now. The kernel is asked only when the known window is too short.
+    #[inline]
+    fn room(&mut self, wanted: usize, sock: Sock, io: &dyn Driver) -> usize {
+        if self.held.is_some() {
+            return 0;
+        }
+        if self.given + wanted as u64 > self.end {
+            self.end = tcp::window_end(io.fd(sock));
+        }
+        self.end.saturating_sub(self.given).min(wanted as u64) as usize
+    }
 }
 
 /// Bytes beyond the window.
@@ -87,19 +99,15 @@ impl WindowedDriver {
         Some(held)
     }
 
-    /// Takes room for `count` more bytes, if they may go to the inner driver now. It asks the kernel once a window.
+    /// Takes room for `count` more bytes, if they may go to the inner driver now.
     fn reserve(&mut self, sock: Sock, count: usize) -> bool {
         let Some(window) = self.windows.get_mut(&sock) else {
             return true;
         };
         self.limits.before_send(sock, &*self.inner);
-        let wanted = window.given + count as u64;
-        if window.held.is_none() && wanted > window.end {
-            window.end = tcp::window_end(self.inner.fd(sock));
-        }
-        let fits = window.held.is_none() && wanted <= window.end;
+        let fits = window.room(count, sock, &*self.inner) == count;
         if fits {
-            window.given = wanted;
+            window.given += count as u64;
         }
         fits
     }
@@ -226,17 +234,22 @@ impl Driver for WindowedDriver {
     }
 
     fn await_splice(&mut self, from: Sock, to: Sock) {
-        match self.windows.contains_key(&to) {
-            true => self.inner.read_ahead(from),
-            false => self.inner.await_splice(from, to),
-        }
+        self.inner.await_splice(from, to);
     }
 
     fn splice(&mut self, from: Sock, to: Sock, most: usize) -> usize {
-        match self.windows.contains_key(&to) {
-            true => 0,
-            false => self.inner.splice(from, to, most),
+        let Some(window) = self.windows.get_mut(&to) else {
+            return self.inner.splice(from, to, most);
+        };
+        let room = window.room(most, to, &*self.inner);
+        if room == 0 {
+            // The owner reads one piece instead. That piece is held, which has the window polled.
+            return 0;
         }
+        self.limits.before_send(to, &*self.inner);
+        let count = self.inner.splice(from, to, room);
+        window.given += count as u64;
+        count
     }
 
     fn wait(&mut self, mut longest: Duration) -> io::Result<()> {

@@ -7,6 +7,8 @@ use crate::io::unconfirmed;
 use crate::tcp;
 
 const OWNER: u32 = 7;
+/// The owner of the socket from which bytes are spliced.
+const CLIENT: u32 = 8;
 /// Far more than the window of a peer that does not read.
 const LARGE: usize = 4 << 20;
 const SEND_LIMIT: Duration = Duration::from_millis(500);
@@ -120,6 +122,68 @@ fn a_peer_that_stalls_for_longer_than_the_send_limit_gets_all_bytes_in_order() {
             assert!(matches!(rig.next(), Event::Sent(OWNER)), "{}", rig.name);
         }
         assert!(peer.join().unwrap().unwrap() == bytes, "{}", rig.name);
+    });
+}
+
+/// One turn of a relay that splices what it can, and copies the rest. Returns the number of spliced bytes.
+fn relay_once(rig: &mut Rig, from: Sock, to: Sock) -> usize {
+    if rig.io.has_room(to, 1) {
+        rig.io.await_splice(from, to);
+    }
+    rig.io.wait(Duration::from_millis(10)).unwrap();
+    let mut spliced = 0;
+    while let Some(event) = rig.io.next() {
+        match event {
+            Event::Readable(CLIENT) => match rig.io.splice(from, to, LARGE) {
+                0 => rig.io.read(from),
+                count => spliced += count,
+            },
+            Event::Received(CLIENT) => rig.io.pass(to),
+            event => assert!(matches!(event, Event::Sent(OWNER)), "{event:?}"),
+        }
+    }
+    spliced
+}
+
+#[test]
+fn a_splice_restores_the_short_limit() {
+    both(|rig| {
+        let (mut rig, to, _peer) = dialled(rig);
+        let (from, mut client) = rig.pair(CLIENT);
+        wait_for_idle_limit(&mut rig, to);
+        client.write_all(b"x").unwrap();
+        rig.io.await_splice(from, to);
+        assert!(matches!(rig.next(), Event::Readable(CLIENT)));
+        assert_eq!(rig.io.splice(from, to, LARGE), 1, "{}", rig.name);
+        assert_eq!(tcp::send_limit(rig.io.fd(to)), Some(SEND_LIMIT));
+    });
+}
+
+#[test]
+fn splices_stop_at_the_window_and_go_on_in_order_when_it_opens() {
+    both(|rig| {
+        let (mut rig, to, mut peer) = dialled(rig);
+        tcp::set_send_limit(rig.io.fd(to), Duration::from_nanos(PATIENCE));
+        let (from, mut client) = rig.pair(CLIENT);
+        let client = std::thread::spawn(move || client.write_all(&pattern(LARGE)).map(|()| client));
+        let end = clock::mono().after(PATIENCE);
+        let mut spliced = 0;
+        // Bytes beyond the window would stay unconfirmed, since the peer does not read.
+        while rig.io.has_room(to, 1) || unconfirmed(rig.io.fd(to)) > 0 {
+            assert!(clock::mono() < end, "{}", rig.name);
+            spliced += relay_once(&mut rig, from, to);
+        }
+        assert!(spliced > 0, "{}", rig.name);
+        let peer = std::thread::spawn(move || {
+            let mut arrived = vec![0; LARGE];
+            peer.read_exact(&mut arrived).map(|()| arrived)
+        });
+        while !peer.is_finished() {
+            assert!(clock::mono() < end, "{}", rig.name);
+            relay_once(&mut rig, from, to);
+        }
+        assert!(peer.join().unwrap().unwrap() == pattern(LARGE));
+        client.join().unwrap().unwrap();
     });
 }
 
