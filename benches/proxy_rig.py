@@ -241,8 +241,8 @@ def turns(targets: list[Target], rounds: int) -> Iterator[Target]:
 
 @contextlib.contextmanager
 def backends(program: pathlib.Path, login_seconds: int = 0) -> Iterator[int]:
-    """Runs the mock backends, with TLS at port 993 and STARTTLS at 2143, and gives their process ID."""
-    addresses = [f"{ip}:{port}" for port in (143, 993, 2143) for ip in BACKENDS]
+    """Runs the mock backends, and gives their process ID. `mail_proxies` says what each port offers."""
+    addresses = [f"{ip}:{port}" for port in (143, 993, 2143, 3143) for ip in BACKENDS]
     words = ["taskset", "-c", "0", str(program), "backends", str(login_seconds), *addresses]
     with subprocess.Popen(words, stdout=subprocess.PIPE, text=True) as process:
         try:

@@ -67,6 +67,7 @@ class Row:
     unit: str
     has_backend_tls: bool = False
     has_fencing: bool = False
+    has_terse_backends: bool = False
 
 
 ROWS = [
@@ -74,6 +75,7 @@ ROWS = [
     Row("exchange, TLS on both sides", orders("tls", "sessions 1000", "exchanges 20000"), 1e6 / 20_000, "µs", True),
     Row("1 GB of bodies, TLS on both sides", orders("tls", "sessions 1", "bodies 5"), 20, "s", True),
     Row("1 GB of uploads", orders("", "sessions 1", "uploads 10"), 10, "s"),
+    Row("1 GB of uploads, scanned", orders("", "sessions 1", "uploads 10"), 10, "s", has_terse_backends=True),
     Row("1 GB of uploads, TLS on both sides", orders("tls", "sessions 1", "uploads 5"), 20, "s", True),
     Row("login, TLS on both sides, fencing", orders("tls", "sessions 0", "logins 300"), 1e6 / 300, "µs", True, True),
     Row("exchange, fencing", orders("", "sessions 1000", "exchanges 20000"), 1e6 / 20_000, "µs", has_fencing=True),
@@ -95,6 +97,8 @@ def wait_for_lease(proxy: Running) -> None:
 def start_homing(build: Target, number: int, row: Row, stack: contextlib.ExitStack) -> Running:
     """With fencing it has two more proxies in its ring, on the CPU of the load."""
     settings = f"imap_backend_port = {proxy_targets.STARTTLS_PORT}\n" if row.has_backend_tls else ""
+    if row.has_terse_backends:
+        settings = f"imap_backend_port = {proxy_targets.TERSE_PORT}\n"
     text = f"{settings}distinct_domainless_names = true\n{build.text}{LMTP_LISTENER}"
     if not row.has_fencing:
         return stack.enter_context(Running(dataclasses.replace(build, text=text), number))
@@ -153,6 +157,8 @@ def write(text: str, rounds: int) -> None:
          "The method is that of [mail proxies](#mail-proxies). With TLS on both sides Homing and Dovecot reach the "
          "backends by STARTTLS, and HAProxy at port 993. nginx has no TLS to mail backends. An upload is an APPEND of "
          "10 MB. With fencing Homing is one of a ring of three, while the other proxies run as in the rows without."),
+        ("The backends list their capabilities at the login, as Dovecot does. For scanned uploads they list none, so "
+         "Homing must search each message for `UNAUTHENTICATE`."),
         (f"A round of the mixed day has a command from each of {PHONES:,} idle phones, {PHONE_LOGINS} resumed logins, "
          f"{WEBMAIL_VISITS} visits of a webmail with a full handshake and three commands, {DOWNLOADS} downloads of "
          f"10 MB, and {DELIVERIES} deliveries of 50 KB. IMAP clients have TLS, and backends have none. nginx and "

@@ -1,5 +1,6 @@
 """The proxies that Homing is compared with, as Debian 13 has them."""
 
+import dataclasses
 import subprocess
 import sys
 
@@ -9,6 +10,8 @@ PACKAGES = ["nginx-light", "libnginx-mod-mail", "libnginx-mod-stream", "haproxy"
 RELAY = "bare relay"
 # The mock backends offer STARTTLS at this port.
 STARTTLS_PORT = 2143
+# The mock backends answer a login without capabilities at this port.
+TERSE_PORT = 3143
 
 NGINX = """
 daemon off;
@@ -23,8 +26,8 @@ mail {{
     ssl_certificate {dir}/cert.pem;
     ssl_certificate_key {dir}/key.pem;
     ssl_protocols TLSv1.2 TLSv1.3;
-    server {{ listen {address}:143 backlog=4096; protocol imap; }}
-    server {{ listen {address}:993 ssl backlog=4096; protocol imap; }}
+    server {{ listen {address}:143 backlog=65535; protocol imap; }}
+    server {{ listen {address}:993 ssl backlog=65535; protocol imap; }}
 }}
 stream {{
     server {{ listen {address}:24; proxy_pass {auth}:24; }}
@@ -46,10 +49,10 @@ listen lmtp
     bind {address}:24
     server lmtp {auth}:24
 frontend plain
-    bind {address}:143 backlog 4096
+    bind {address}:143 backlog 65535
     default_backend mail
 frontend tls
-    bind {address}:993 backlog 4096 ssl crt {dir}/both.pem
+    bind {address}:993 backlog 65535 ssl crt {dir}/both.pem
     default_backend mail
 backend mail
     balance roundrobin
@@ -131,6 +134,12 @@ def relay() -> Target:
 
 def with_plain_backends() -> list[Target]:
     return [nginx(), haproxy(BACKENDS), dovecot(BACKENDS[0])]
+
+
+def for_a_mass_login() -> list[Target]:
+    """By default nginx accepts one client in each turn of its loop, so that its listen queue would overflow."""
+    eager = dataclasses.replace(nginx(), text=NGINX.replace("events {{", "events {{ multi_accept on;"))
+    return [eager, haproxy(BACKENDS), dovecot(BACKENDS[0])]
 
 
 def with_tls_backends() -> list[Target]:

@@ -22,6 +22,8 @@ const AUTH_PORT: u16 = 8143;
 const TLS_PORT: u16 = 993;
 /// The port at which STARTTLS is offered, as by a Dovecot with its default settings.
 const STARTTLS_PORT: u16 = 2143;
+/// The port at which a login is answered without capabilities. A proxy cannot rule out UNAUTHENTICATE there.
+const TERSE_PORT: u16 = 3143;
 /// The longest line, in bytes.
 const MAX_LINE: usize = 8192;
 /// Linux's default limit. With a short queue a storm would measure the kernel's retries at the backends.
@@ -35,6 +37,8 @@ struct Peer {
     /// STARTTLS was accepted, and TLS begins behind the answer.
     is_switching: bool,
     is_http: bool,
+    /// The answer to a login has the capabilities, as that of Dovecot does.
+    lists_capabilities: bool,
     line: Vec<u8>,
     /// Bytes of an upload that are still to come.
     upload: usize,
@@ -68,6 +72,7 @@ impl Peer {
             starttls: (port == STARTTLS_PORT).then(|| Arc::clone(tls)),
             is_switching: false,
             is_http: port == AUTH_PORT,
+            lists_capabilities: port != TERSE_PORT,
             line: Vec::new(),
             upload: 0,
             open: None,
@@ -156,6 +161,13 @@ impl Peer {
         }
         match std::mem::take(&mut self.is_slow) {
             true => self.delayed = Some(tag.to_owned()),
+            false => self.welcome(tag),
+        }
+    }
+
+    fn welcome(&mut self, tag: &str) {
+        match self.lists_capabilities {
+            true => self.say(&format!("{tag} OK [CAPABILITY {CAPABILITIES}] done\r\n")),
             false => self.say(&format!("{tag} OK done\r\n")),
         }
     }
@@ -284,8 +296,8 @@ pub fn serve(at: &[SocketAddr], login_time: Duration) -> io::Result<()> {
         listeners.push(listener);
     }
     let tls = tls_config().map_err(io::Error::other)?;
-    let has_tls = |at: &SocketAddr| [TLS_PORT, STARTTLS_PORT].contains(&at.port());
-    let for_nginx: Vec<_> = at.iter().copied().filter(|at| !has_tls(at)).collect();
+    let is_usual = |at: &SocketAddr| ![TLS_PORT, STARTTLS_PORT, TERSE_PORT].contains(&at.port());
+    let for_nginx: Vec<_> = at.iter().copied().filter(is_usual).collect();
     println!("ready");
     let (mut peers, mut next) = (HashMap::<usize, Peer>::new(), listeners.len());
     let mut events = Events::with_capacity(1024);
@@ -295,7 +307,7 @@ pub fn serve(at: &[SocketAddr], login_time: Duration) -> io::Result<()> {
         let now = Instant::now();
         for (_, key, tag) in logins.drain(..logins.partition_point(|login| login.0 <= now)) {
             let over = peers.get_mut(&key).is_some_and(|peer| {
-                peer.say(&format!("{tag} OK done\r\n"));
+                peer.welcome(&tag);
                 peer.flush().is_err()
             });
             if over {

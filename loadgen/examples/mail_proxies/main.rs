@@ -3,7 +3,8 @@
 //!
 //! ```text
 //! mail_proxies backends SECONDS ADDRESS…    IMAP servers whose logins take that long, and nginx's auth server at the
-//!                                           first address, port 8143. Port 993 has TLS, and 2143 STARTTLS
+//!                                           first address, port 8143. Port 993 has TLS, and 2143 STARTTLS.
+//!                                           At 3143 the answer to a login has no capabilities
 //! mail_proxies storm ADDRESS N              N clients log in at once; prints the outcome as JSON
 //! mail_proxies handshakes ADDRESS CONTROL N N handshakes at once, and NOOPs at both proxies; prints the outcome as JSON
 //! mail_proxies clients ADDRESS [TLS]        answers each line on standard input when it is done, with the number
