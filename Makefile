@@ -251,11 +251,13 @@ bench-counts: ## instructions and system calls of a login, an exchange and a loo
 # TLS to the backends, uploads, fencing and a mixed day: make bench-proxy ONLY=site
 # The time that a proxy adds to a login at a real Dovecot: make bench-proxy ONLY=delay
 # What 9,000 sessions notice of an upgrade, in two minutes: make bench-proxy ONLY=upgrade
-bench-proxy: ## mail proxies side by side: ten minutes
+# 9,000 TLS clients that connect within a second, in ten minutes: make bench-proxy ONLY=mass
+# With another program, and only printed: make bench-proxy HOMING=PROGRAM
+bench-proxy: ## mail proxies side by side: twenty minutes
 	sh tests/setup.sh
-	$(CARGO) build --release --workspace
+	$(CARGO) build --release --workspace $(if $(HOMING),--bin loadgen)
 	$(CARGO) build --release -p loadgen --example mail_proxies --example uring_relay
-	python3 benches/proxies.py --rounds $(ROUNDS) $(if $(ONLY),--only "$(ONLY)")
+	python3 benches/proxies.py --rounds $(ROUNDS) $(if $(ONLY),--only "$(ONLY)") $(if $(HOMING),--homing "$(HOMING)")
 
 # Beside another build, and only printed: make bench-storm BESIDE=PROGRAM
 bench-storm: ## storms of logins and of handshakes: a minute

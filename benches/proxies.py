@@ -7,7 +7,8 @@ All stand before the same mock backends and get the same load in turns. What cou
 login, exchange and gigabyte, and its memory for each idle session. The case `cores` compares Homing on
 one CPU and on two, `deliver` compares its LMTP proxy with Dovecot's, and `upgrade` measures what sessions notice
 of one. `site` has TLS to the backends, uploads, fencing and a mixed day, and `delay` the time that a proxy adds to a
-login. Each of these five writes its section of benches/results.md. The other cases write theirs if all of them run.
+login. In `mass` all clients connect within a second. Each of these six writes its section of benches/results.md. The
+other cases write theirs if all of them run.
 Needs root (ports 24, 143 and 993), two CPUs, and what `make bench-proxy` builds and installs before.
 """
 
@@ -24,6 +25,7 @@ import figures
 import proxy_cores
 import proxy_delay
 import proxy_deliveries
+import proxy_mass
 import proxy_rig
 import proxy_site
 import proxy_targets
@@ -40,7 +42,7 @@ WARM_SESSIONS, WARM_EXCHANGES = 16, 20_000
 # No limit refers to these proxies, and they take most of the time. Their medians get this many rounds at most.
 BYSTANDERS, BYSTANDER_ROUNDS = ("haproxy", "dovecot"), 3
 # Cases with a section of their own.
-APART = ["cores", "delay", "deliver", "site", "upgrade"]
+APART = ["cores", "delay", "deliver", "mass", "site", "upgrade"]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -230,7 +232,7 @@ def arguments() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rounds", type=int, default=30)
     parser.add_argument("--upgrades", type=int, default=5)
-    parser.add_argument("--sessions", type=int, help="fewer of them in the cases idle and upgrade, for a trial")
+    parser.add_argument("--sessions", type=int, help="fewer of them in the cases idle, mass and upgrade, for a trial")
     parser.add_argument("--targets", help="some of them: homing," + ",".join(target.name for target in OTHERS))
     parser.add_argument("--only", help="cases that begin so, such as login,idle,cores")
     proxy_rig.add_programs(parser)
@@ -277,6 +279,12 @@ def main() -> None:
             print(text := proxy_site.table(builds, names, options.rounds, options.program))
             if writes:
                 proxy_site.write(text, options.rounds)
+        if has_homing and "mass" in cases:
+            rounds = min(options.rounds, proxy_mass.MAX_ROUNDS)
+            clients = options.sessions or proxy_mass.CLIENTS
+            print(text := proxy_mass.table(builds, names, rounds, options.loadgen, clients, backends))
+            if writes:
+                proxy_mass.write(text, rounds)
         if has_homing and "cores" in cases:
             print(text := proxy_cores.table(builds, options.rounds, options.program, backends))
             if writes:

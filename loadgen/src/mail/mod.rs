@@ -28,7 +28,7 @@ use crate::clock;
 use crate::ending::Ending;
 use crate::error::Error;
 use crate::fleet::{Fleet, Shared};
-use crate::plan::{MailTarget, Plan, Security};
+use crate::plan::{Load, MailTarget, Plan, Security};
 use crate::tally::Failure;
 use crate::workload::{Login, Phase, nanos};
 use dialogue::{Activity, Dialogue, Script, Step};
@@ -219,6 +219,14 @@ impl Sessions {
         let before = client.inbox.len();
         let read = transport.read(&mut shared.scratch, &mut client.inbox);
         let bytes = client.inbox.len() - before;
+        // In a storm a server may greet all clients before it completes one login. That is no silence.
+        if shared.tally.recorder.replies == 0
+            && matches!(shared.plan.load, Load::Storm { .. })
+            && client.login.is_some_and(|login| login.tried == 0)
+            && (bytes > 0 || transport.has_server_hello())
+        {
+            shared.tally.alive = clock::now();
+        }
         if let Some(asked) = client.asked.as_mut().filter(|_| bytes > 0) {
             asked.hear(bytes, clock::now());
         }

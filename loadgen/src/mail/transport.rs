@@ -81,6 +81,13 @@ impl Transport {
         }
     }
 
+    /// Whether the server has answered the ClientHello.
+    pub(crate) fn has_server_hello(&self) -> bool {
+        self.tls
+            .as_ref()
+            .is_some_and(|tls| tls.negotiated_cipher_suite().is_some())
+    }
+
     /// TLS begins.
     pub(crate) fn secure(
         &mut self,
