@@ -1,6 +1,6 @@
 //! The certificates, TLS checks and differences from the configuration that the verdict warns of.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use crate::DaemonHandles;
@@ -40,6 +40,7 @@ pub(super) fn gather(daemon: &DaemonHandles, view: Option<&RingView>) -> Watched
         let configured = reloaded.as_deref().unwrap_or(&config.director_mail_servers);
         let snapshot = daemon.user_table.snapshot();
         watched.missing_backends = missing_backends(configured, &snapshot);
+        watched.retagged_backends = retagged_backends(configured, &snapshot);
         watched.unlisted_backends = unlisted_backends(configured, &config, &snapshot);
     }
     if let Some(view) = view.filter(|_| config.director_fencing) {
@@ -218,7 +219,7 @@ fn missing_backends(configured: &[ConfiguredBackend], snapshot: &Snapshot) -> Ve
             .as_deref()
             .is_none_or(|name| !names.contains(name))
     });
-    let arguments = BTreeSet::from_iter(missing.into_iter().map(add_arguments));
+    let arguments = BTreeSet::from_iter(missing.into_iter().map(ConfiguredBackend::add_arguments));
     arguments.into_iter().collect()
 }
 
@@ -250,14 +251,17 @@ fn unlisted_backends(
         .collect()
 }
 
-fn add_arguments(backend: &ConfiguredBackend) -> String {
-    let host = match &backend.name {
-        Some(name) if backend.id.is_named() => format!("name:{name}"),
-        Some(name) => name.clone(),
-        None => backend.id.to_string(),
+/// The configured backends that the ring has with another tag.
+fn retagged_backends(configured: &[ConfiguredBackend], snapshot: &Snapshot) -> Vec<String> {
+    let present = snapshot.backends.iter().flatten();
+    let tags = BTreeMap::from_iter(present.map(|backend| (backend.id, backend.shown.tag)));
+    let is_retagged = |backend: &&ConfiguredBackend| {
+        tags.get(&backend.id)
+            .is_some_and(|tag| snapshot.tag(backend.tag.as_bytes()) != Some(*tag))
     };
-    match backend.tag.as_str() {
-        "" => host,
-        tag => format!("{host} --tag '{}'", tag.replace('\'', r"'\''")),
-    }
+    configured
+        .iter()
+        .filter(is_retagged)
+        .map(ConfiguredBackend::add_arguments)
+        .collect()
 }

@@ -33,6 +33,7 @@ pub(super) fn symptoms(tier: &TierEvidence) -> Vec<Symptom<'_>> {
     }
     found.extend(closed_tags(tier));
     found.extend(missing_backends(tier));
+    found.extend(retagged_backends(tier));
     found.extend(unlisted_backends(tier));
     found
 }
@@ -199,7 +200,7 @@ fn unlisted_backends(tier: &TierEvidence) -> Option<Symptom<'_>> {
     let template = "the ring has a backend that is not configured";
     Some(Symptom {
         detail: format!(
-            "{}; drain and remove it, or add it to the configuration",
+            "{}; add it to the configuration, or drain and remove it",
             first_few(&unlisted, ", ")
         ),
         ..Symptom::new(
@@ -230,6 +231,26 @@ fn missing_backends(tier: &TierEvidence) -> Option<Symptom<'_>> {
             Cause::BackendMissing,
             template,
             &command,
+        )
+    })
+}
+
+fn retagged_backends(tier: &TierEvidence) -> Option<Symptom<'_>> {
+    let arguments = tier
+        .members()
+        .flat_map(|(_, evidence)| &evidence.watched.retagged_backends)
+        .min()?;
+    let template = "a backend has another tag in the ring than in the configuration";
+    Some(Symptom {
+        detail: format!(
+            "correct the configuration, or drain and remove it, and run `homing backend add {arguments}`"
+        ),
+        ..Symptom::new(
+            Place::Tier,
+            Answer::AtRisk,
+            Cause::BackendMissing,
+            template,
+            "homing backend list",
         )
     })
 }

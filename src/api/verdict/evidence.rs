@@ -150,6 +150,11 @@ impl ProxyEvidence {
         keep_within(&mut self.closed_tags, MAX_ROW_BYTES / 32, &mut room);
         keep_within(&mut watched.missing_backends, MAX_ROW_BYTES / 32, &mut room);
         keep_within(
+            &mut watched.retagged_backends,
+            MAX_ROW_BYTES / 32,
+            &mut room,
+        );
+        keep_within(
             &mut watched.unlisted_backends,
             MAX_ROW_BYTES / 32,
             &mut room,

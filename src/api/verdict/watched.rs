@@ -14,6 +14,8 @@ pub struct Watched {
     pub tls_failures: Vec<TlsCheckFailure>,
     /// Backends of this proxy's configuration that the ring lacks, as `homing backend add` takes them.
     pub missing_backends: Vec<String>,
+    /// Configured backends that the ring has with another tag, in the same form.
+    pub retagged_backends: Vec<String>,
     /// Backends of the ring that this proxy's configuration has dropped.
     pub unlisted_backends: Vec<BackendId>,
     /// What to do about silent voters that this proxy's configuration lacks.

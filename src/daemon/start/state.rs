@@ -209,9 +209,10 @@ pub(super) fn differences(
     let mut gone = removed.to_vec();
     for server in servers {
         let ip = server.id;
+        let arguments = server.add_arguments();
         match saved.iter().find(|backend| backend.id == server.id) {
             None if removed.iter().any(|(backend, _)| *backend == ip) => lines.push(format!(
-                "{ip} had been removed (to add it: homing backend add {ip})"
+                "{ip} had been removed (to add it: homing backend add {arguments})"
             )),
             None if settings.backend_auto_add => {
                 lines.push(format!("{ip} is new, and joins when its checks pass"));
@@ -219,9 +220,8 @@ pub(super) fn differences(
             None => {
                 // The saved list also wins against a proxy that begins with its settings.
                 gone.push((ip, Wall(0)));
-                let prefix = if ip.is_named() { "name:" } else { "" };
                 lines.push(format!(
-                    "{ip} is new to the saved list, which wins (to add it: homing backend add {prefix}{ip})"
+                    "{ip} is new to the saved list, which wins (to add it: homing backend add {arguments})"
                 ));
             }
             Some(it) if it.tag != server.tag.as_bytes() => {

@@ -42,6 +42,19 @@ impl ConfiguredBackend {
     pub fn dns_name(&self) -> Option<DnsName> {
         self.id.dns_name(self.name.as_deref())
     }
+
+    /// The arguments by which `homing backend add` adds this backend with its tag, quoted for a shell.
+    pub fn add_arguments(&self) -> String {
+        let host = match &self.name {
+            Some(name) if self.id.is_named() => format!("name:{name}"),
+            Some(name) => name.clone(),
+            None => self.id.to_string(),
+        };
+        match self.tag.as_str() {
+            "" => host,
+            tag => format!("{host} --tag '{}'", tag.replace('\'', r"'\''")),
+        }
+    }
 }
 
 impl Config {

@@ -88,3 +88,24 @@ fn by_default_the_ring_keeps_its_list_and_the_status_names_the_differences() {
         &format!("that is not configured: {}", tier.backend(1)),
     );
 }
+
+#[test]
+fn the_advice_for_a_changed_list_has_the_tags() {
+    let mut tier = tier(false);
+    let retagged = tier.backend(1);
+    let added = tier.backend(2);
+    let list = [
+        tier.backend(0),
+        format!("{retagged}@old"),
+        format!("{added}@new"),
+    ];
+    tier.proxies[0]
+        .site
+        .change("director_mail_servers", &format!("{list:?}"));
+    tier.proxies[0].stop_and_start();
+    tier.proxies[0].wait_log(&format!("homing backend add {added} --tag 'new'"));
+    tier.wait_for_ring();
+    start_backend(&mut tier, 2);
+    tier.answer(0, &["backend", "add", &added, "--tag", "new"]);
+    wait_for_status(&tier, &format!("homing backend add {retagged} --tag 'old'"));
+}

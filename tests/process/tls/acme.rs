@@ -141,12 +141,12 @@ fn one_issuing_host_supplies_three_proxies() {
     };
     let proxies = ["10.1.0.2", "10.1.0.3", "10.1.0.4"].map(at);
     let boot = |proxy: &Path| fs::create_dir_all(proxy.join("etc/homing")).unwrap();
-    let key_at = |proxy: &Path| proxy.join("etc/homing/certificates/a.example/privkey.pem");
+    let key_at = |proxy: &Path| proxy.join("etc/homing/certs/mail.example.org/privkey.pem");
 
-    let first = certbot(&issuer, "a.example", "1");
+    let first = certbot(&issuer, "mail.example.org", "1");
     let leaving = certbot(&issuer, "b.example", "1");
     // rsync would miss a renewal within the same second.
-    for file in fs::read_dir(issuer.join("archive/a.example")).unwrap() {
+    for file in fs::read_dir(issuer.join("archive/mail.example.org")).unwrap() {
         let file = fs::File::open(file.unwrap().path()).unwrap();
         file.set_modified(std::time::UNIX_EPOCH).unwrap();
     }
@@ -164,15 +164,19 @@ fn one_issuing_host_supplies_three_proxies() {
         Stage::start(|site| lines.fold(lone(site), |site, (key, value)| site.set(key, value)))
     });
     for stage in &stages {
-        assert!(served(stage, "a.example") == first && served(stage, "b.example") == leaving);
+        assert!(
+            served(stage, "mail.example.org") == first && served(stage, "b.example") == leaving
+        );
     }
 
-    let renewed = certbot(&issuer, "a.example", "2");
+    let renewed = certbot(&issuer, "mail.example.org", "2");
     let added = certbot(&issuer, "c.example", "1");
     fs::remove_dir_all(issuer.join("live/b.example")).unwrap();
     assert!(push());
     for stage in &stages {
-        wait_until("the renewal", || served(stage, "a.example") == renewed);
+        wait_until("the renewal", || {
+            served(stage, "mail.example.org") == renewed
+        });
         wait_until("the new one", || served(stage, "c.example") == added);
         wait_until("the deletion", || served(stage, "b.example") != leaving);
     }
