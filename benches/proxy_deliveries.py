@@ -9,8 +9,11 @@ import os
 import pathlib
 import socket
 import socketserver
+import ssl
 import statistics
+import subprocess
 import sys
+import tempfile
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -21,16 +24,37 @@ from proxy_rig import Running, Target
 
 HEADING = "## LMTP proxies"
 PORT = 24
-# Name, bytes of a message, and deliveries of each client in a round.
-CASES = [("10 KB", 10_000, 250), ("5 MB", 5_000_000, 5)]
 # They keep their connections, as Postfix does under load. Dovecot has a process for each.
 CLIENTS = 4
 USERS = 1000
-# Homing's share of Dovecot's CPU time, at most.
-LIMIT = 0.33
 # Seconds that any answer may take.
 TIMEOUT = 60
-OFFER = b"250-backend\r\n250-8BITMIME\r\n250-CHUNKING\r\n250-ENHANCEDSTATUSCODES\r\n250 PIPELINING\r\n"
+GREETING = b"220 backend ready\r\n"
+# As Dovecot 2.4 answers a proxy that it trusts. The gap is for STARTTLS.
+OFFER = (b"250-backend\r\n250-8BITMIME\r\n250-CHUNKING\r\n250-ENHANCEDSTATUSCODES\r\n250-PIPELINING\r\n%s"
+         b"250-XCLIENT ADDR PORT PROTO HELO LOGIN SESSION CLIENT-TRANSPORT TTL TIMEOUT DESTNAME\r\n"
+         b"250 XRCPTFORWARD\r\n")
+
+
+@dataclasses.dataclass(frozen=True)
+class Case:
+    """A row of the table."""
+
+    name: str
+    # Bytes of a message.
+    size: int
+    # Deliveries of each client in a round.
+    count: int
+    # Homing's share of Dovecot's CPU time, at most.
+    limit: float
+    has_starttls: bool = False
+
+
+CASES = [
+    Case("delivery of 10 KB", 10_000, 250, 0.15),
+    Case("delivery of 10 KB with STARTTLS to the backend", 10_000, 250, 0.10, has_starttls=True),
+    Case("delivery of 5 MB", 5_000_000, 5, 0.33),
+]
 
 HOMING = """
 director_mail_servers = "{backends}"
@@ -66,23 +90,39 @@ service lmtp {{
   }}
 }}
 """, ["dovecot", "-F", "-c", "{file}"], ports=(PORT,))
+# Like Homing without a CA, it accepts any certificate.
+DOVECOT_WITH_STARTTLS = dataclasses.replace(
+    DOVECOT, text=DOVECOT.text.replace("    proxy = y\n", "    proxy = y\n    starttls = any-cert\n"))
 
 
 class Backend(socketserver.StreamRequestHandler):
-    """An LMTP server with Dovecot's extensions that stores nothing."""
+    """An LMTP server with Dovecot's extensions that stores nothing. Like Dovecot, it writes each reply by itself."""
 
     disable_nagle_algorithm = True
     # A message with fewer bytes is refused: a proxy has cut it.
     least = 0
+    # If set, STARTTLS is offered, and MAIL needs it.
+    tls: ssl.SSLContext | None = None
 
     def handle(self) -> None:
-        with contextlib.suppress(ConnectionError):
-            self.wfile.write(b"220 backend ready\r\n")
+        with contextlib.suppress(ConnectionError, ssl.SSLError), contextlib.ExitStack() as stack:
+            self.wfile.write(GREETING)
             size = 0
+            offered_tls = self.tls
             while words := self.rfile.readline().upper().split():
                 answer = b"250 2.0.0 OK\r\n"
                 if words[0] == b"LHLO":
-                    answer = OFFER
+                    answer = OFFER % (b"250-STARTTLS\r\n" if offered_tls else b"")
+                elif words[0] == b"XCLIENT":
+                    answer = GREETING
+                elif words[0] == b"STARTTLS" and offered_tls:
+                    self.wfile.write(b"220 2.0.0 Begin TLS\r\n")
+                    self.request = stack.enter_context(offered_tls.wrap_socket(self.request, server_side=True))
+                    self.setup()
+                    offered_tls = None
+                    continue
+                elif words[0] == b"MAIL" and offered_tls:
+                    answer = b"530 5.7.0 STARTTLS first\r\n"
                 elif words[0] == b"MAIL":
                     size = 0
                 elif words[0] in (b"BDAT", b"DATA"):
@@ -103,6 +143,16 @@ class Backend(socketserver.StreamRequestHandler):
         return size
 
 
+def server_tls() -> ssl.SSLContext:
+    """With a new certificate."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    with tempfile.TemporaryDirectory() as folder:
+        subprocess.run([*proxy_rig.CERTIFICATE, *DOVECOT.key, "-keyout", "key.pem", "-out", "cert.pem"],
+                       cwd=folder, check=True, capture_output=True)
+        context.load_cert_chain(f"{folder}/cert.pem", f"{folder}/key.pem")
+    return context
+
+
 class Server(socketserver.ThreadingTCPServer):
     allow_reuse_address = True
     daemon_threads = True
@@ -110,8 +160,9 @@ class Server(socketserver.ThreadingTCPServer):
 
 
 @contextlib.contextmanager
-def backends() -> Iterator[None]:
+def backends(tls: ssl.SSLContext | None = None) -> Iterator[None]:
     """Runs them. They and all threads that begin meanwhile have CPU 0."""
+    Backend.tls = tls
     cpus = os.sched_getaffinity(0)
     os.sched_setaffinity(0, {0})
     with contextlib.ExitStack() as stack:
@@ -194,15 +245,16 @@ def measure(targets: list[Target], rounds: int, size: int, count: int) -> dict[s
 
 def table(builds: list[Target], rounds: int) -> str:
     """Measures each build of Homing beside Dovecot."""
-    targets = [*(dataclasses.replace(build, text=HOMING, ports=(PORT,)) for build in builds), DOVECOT]
+    homings = [dataclasses.replace(build, text=HOMING, ports=(PORT,)) for build in builds]
     rows = []
-    with backends():
-        for name, size, count in CASES:
-            found = measure(targets, rounds, size, count)
-            ratios = figures.ratios(found["homing"], found["dovecot"])
-            times = [f"{statistics.median(used):,.0f} µs" for used in found.values()]
-            rows.append([f"delivery of {name}", *times, figures.spread(ratios), LIMIT, figures.verdict(ratios, LIMIT)])
-    names = [target.name for target in targets]
+    for case in CASES:
+        dovecot = DOVECOT_WITH_STARTTLS if case.has_starttls else DOVECOT
+        with backends(server_tls() if case.has_starttls else None):
+            found = measure([*homings, dovecot], rounds, case.size, case.count)
+        ratios = figures.ratios(found["homing"], found["dovecot"])
+        times = [f"{statistics.median(used):,.0f} µs" for used in found.values()]
+        rows.append([case.name, *times, figures.spread(ratios), case.limit, figures.verdict(ratios, case.limit)])
+    names = [target.name for target in [*homings, DOVECOT]]
     return str(figures.table(["CPU time", *names, "Homing / Dovecot", "at most", "reached"], rows))
 
 
@@ -210,6 +262,7 @@ def write(text: str, rounds: int) -> None:
     proxy_rig.write(HEADING, [
         (f"Written by `make bench-proxy ONLY=deliver`, {rounds} rounds in turns. {proxy_rig.about_medians(rounds)} "
          f"{CLIENTS} clients keep their connections, and send each message by DATA to one of {USERS:,} users, "
-         "without TLS. The backends offer CHUNKING and store nothing. The proxy has one CPU, and all its processes "
-         "count. Dovecot is the 2.4 of Debian 13, with a static passdb."),
+         "without TLS. The backends offer CHUNKING and XCLIENT, and store nothing. With STARTTLS no proxy verifies "
+         "their certificate. The proxy has one CPU, and all its processes count. Dovecot is the 2.4 of Debian 13, "
+         "with a static passdb."),
     ], text)

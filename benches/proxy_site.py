@@ -26,7 +26,7 @@ LEASE_LIMIT = 90
 # One round of the mixed day: each phone asks once.
 PHONES, PHONE_LOGINS, WEBMAIL_VISITS, DOWNLOADS, DELIVERIES = 2000, 50, 300, 2, 200
 # Homing's share of each other proxy's CPU time in the mixed day, at most.
-DAY_LIMITS = {"nginx": 1.0, "haproxy": 1.0, "dovecot": 0.33}
+DAY_LIMITS = {"nginx": 0.55, "haproxy": 1.0, "dovecot": 0.33}
 
 # Does one round at a proxy.
 Round = Callable[[], object]

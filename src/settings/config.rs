@@ -290,6 +290,10 @@ declare_settings! {
     /// stopped completing deliveries.
     lmtp_backend_max_connections: usize = "0", Live, range(0, 100_000);
 
+    /// Maximum number of idle LMTP connections from this proxy to one backend. Each waits 2 s for another delivery, and
+    /// occupies a process at the backend meanwhile. 0: each delivery opens its own connection.
+    lmtp_backend_idle_connections: usize = "4", Live, range(0, 1000);
+
     /// How long a backend may take for the envelope of a delivery, and for accepting the message. Then its recipients
     /// get 451. If set, it also applies to all responses to the message together, and a slower backend saves
     /// duplicates. If not, each response may take 570 s. The passdb's proxy_timeout comes first.

@@ -7,7 +7,7 @@ use crate::text::strip_prefix_ignore_case;
 const USUAL_LIST: usize = 512;
 
 /// The latest list of a backend, in its order and spelling. Names are compared in any letter case.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Capabilities {
     /// `NAME` or `NAME value`, each behind an LF.
     entries: Vec<u8>,

@@ -1,4 +1,8 @@
 //! One connection to a backend, for one transaction.
+//!
+//! A reused connection gets XCLIENT, LHLO, MAIL and RCPT in one write. It is on trial until it has accepted or
+//! permanently rejected a recipient: after any other result a new connection takes its place, and the client sees only
+//! that one's answers.
 
 use std::collections::VecDeque;
 use std::mem::take;
@@ -7,8 +11,9 @@ use std::time::Duration;
 
 use super::body::Encoder;
 use super::command::{MAX_LINE, Sender};
+use super::reuse::{ClientFields, IdleSession};
 use super::verdict::{Answer, Failure, Verdict, Verdicts};
-use super::{BackendTimeout, SYNTAX};
+use super::{BackendTimeout, Policy, SYNTAX};
 use crate::backend_dialogue::{BackendDialogue, Purpose, Step};
 use crate::log::Level;
 use crate::origin::Origin;
@@ -21,6 +26,8 @@ use crate::text::{clean, shown};
 const MAX_KEPT_TEXT: usize = 2 * MAX_LINE;
 /// How long a backend that has the message is heard out behind its timeout. It outlasts the failover of an NFS server.
 const MAX_OVERDUE: Duration = Duration::from_mins(10);
+/// How long a reused connection may take up to its answer to MAIL. A needless replacement costs only a connection.
+const TRIAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A RCPT for a backend.
 #[derive(Debug)]
@@ -38,6 +45,10 @@ enum Stage {
     Greeting,
     /// The answers to this many XCLIENT are due.
     Xclient(usize),
+    /// A reused connection owes the answers to this many XCLIENT, and then that to LHLO. MAIL is sent too.
+    Resuming(usize),
+    /// A reused connection has failed its trial, and a new one is being dialled.
+    Redialling,
     /// The answer to MAIL is due.
     Mail,
     Recipients,
@@ -49,6 +60,8 @@ enum Stage {
     Sending(Option<Encoder>),
     /// The answers to the message are due.
     Sent,
+    /// The message is saved for all recipients. [`Backend::hand_over`] follows.
+    Saved,
     /// The connection is closed: why, if it has failed.
     Over(Option<Failure>),
 }
@@ -68,8 +81,13 @@ pub(super) struct Backend {
     dialogue: BackendDialogue,
     stage: Stage,
     sender: Arc<Sender>,
-    /// The name of the session for XCLIENT, until it is sent.
-    session: Option<String>,
+    /// The name of the session for XCLIENT.
+    session: String,
+    has_sent_xclient: bool,
+    /// `Some` while the connection may serve another transaction.
+    reusable_for: Option<ClientFields>,
+    /// The connection is a reused one, and has decided about no recipient yet.
+    is_on_trial: bool,
     /// The recipients that are not sent yet.
     queued: VecDeque<Rcpt>,
     /// Sent, and not answered.
@@ -82,22 +100,26 @@ pub(super) struct Backend {
     text: Vec<u8>,
 }
 
+fn new_dialogue(target: &Target, origin: &Origin) -> BackendDialogue {
+    let purpose = Purpose::Delivery(Arc::new(origin.clone()));
+    let syntax = match target.route.is_smtp {
+        true => &crate::submission::SYNTAX,
+        false => &SYNTAX,
+    };
+    BackendDialogue::new(syntax, purpose, target.starttls)
+}
+
 impl Backend {
-    /// One that is being dialled.
+    /// A client without a connection. [`Backend::dial`] follows.
     pub fn new(
         (id, target): (UpstreamId, Target),
         (sender, session): (Arc<Sender>, String),
         timeout: BackendTimeout,
         context: &Context,
     ) -> Backend {
-        let purpose = Purpose::Delivery(Arc::new(context.origin.clone()));
-        let syntax = match target.route.is_smtp {
-            true => &crate::submission::SYNTAX,
-            false => &SYNTAX,
-        };
         Backend {
             id,
-            dialogue: BackendDialogue::new(syntax, purpose, target.starttls),
+            dialogue: new_dialogue(&target, &context.origin),
             target,
             deadline: Some(context.now + timeout.of_step()),
             is_overdue: false,
@@ -105,12 +127,97 @@ impl Backend {
             message_ended: context.now,
             stage: Stage::Greeting,
             sender,
-            session: Some(session),
+            session,
+            has_sent_xclient: false,
+            reusable_for: None,
+            is_on_trial: false,
             queued: VecDeque::new(),
             asked: VecDeque::new(),
             accepted: VecDeque::new(),
             takes_orcpt: true,
             text: Vec::new(),
+        }
+    }
+
+    /// Asks the shell for a connection. One to an SMTP server is never reused: Postfix takes no second XCLIENT.
+    pub fn dial(&mut self, hold: HoldId, policy: &Policy, context: &mut Context) {
+        if policy.reuses_connections && !self.target.route.is_smtp {
+            self.reusable_for = ClientFields::of(&context.origin);
+        }
+        context.act(match self.reusable_for {
+            Some(fields) => Action::Reuse(self.id, hold, fields),
+            None => Action::Dial(self.id, hold),
+        });
+    }
+
+    pub fn connected(&mut self) {
+        if matches!(self.stage, Stage::Redialling) {
+            self.stage = Stage::Greeting;
+        }
+    }
+
+    /// Begins the transaction on a connection that was idle.
+    pub fn resume(&mut self, idle: IdleSession, verdicts: &mut Verdicts, context: &mut Context) {
+        if !matches!(self.stage, Stage::Greeting) {
+            return;
+        }
+        self.dialogue.capabilities = idle.capabilities;
+        self.dialogue.pause();
+        self.is_on_trial = true;
+        self.deadline = Some(context.now + TRIAL_TIMEOUT.min(self.timeout.of_step()));
+        let commands = self.send_xclient(&context.origin);
+        if commands > 0 {
+            // Without it Dovecot's Received header would differ from that on a new connection.
+            self.dialogue
+                .say(&[b"LHLO ", context.origin.hello.own.as_bytes()]);
+        }
+        match self.send_mail() {
+            Ok(()) if commands > 0 => self.stage = Stage::Resuming(commands),
+            Ok(()) => {}
+            Err(failure) => self.fail(failure, verdicts, context),
+        }
+        self.go_on(verdicts, context);
+    }
+
+    /// Begins again on a new connection. False: this one is not on trial, or no recipient waits for it.
+    fn redial(&mut self, context: &mut Context) -> bool {
+        let first = self.asked.front().or(self.queued.front());
+        let Some(first) = first.filter(|_| self.is_on_trial) else {
+            return false;
+        };
+        context.act(Action::Redial(self.id, first.hold));
+        self.asked.append(&mut self.queued);
+        self.queued = take(&mut self.asked);
+        self.dialogue = new_dialogue(&self.target, &context.origin);
+        self.text.clear();
+        self.has_sent_xclient = false;
+        self.is_on_trial = false;
+        self.stage = Stage::Redialling;
+        self.deadline = Some(context.now + self.timeout.of_step());
+        true
+    }
+
+    /// Gives the connection to the shell for another transaction, if this one has ended well.
+    pub fn hand_over(&mut self, context: &mut Context) {
+        if !matches!(self.stage, Stage::Saved) {
+            return;
+        }
+        // A backend may stop trusting the connection once that has a client's address.
+        let can_name_next_client =
+            !self.has_sent_xclient || self.dialogue.capabilities.has("XCLIENT") && self.pipelines();
+        match self.reusable_for {
+            Some(fields) if can_name_next_client && self.dialogue.input.len() == 0 => {
+                let capabilities = take(&mut self.dialogue.capabilities);
+                context.act(Action::Cache(
+                    self.id,
+                    IdleSession {
+                        capabilities,
+                        fields,
+                    },
+                ));
+                self.stage = Stage::Over(None);
+            }
+            _ => self.quit(context),
         }
     }
 
@@ -129,8 +236,11 @@ impl Backend {
     }
 
     pub fn receive(&mut self, bytes: &[u8], verdicts: &mut Verdicts, context: &mut Context) {
+        if matches!(self.stage, Stage::Redialling) {
+            return;
+        }
         self.dialogue.input.push(bytes);
-        while !matches!(self.stage, Stage::Over(_)) {
+        while !matches!(self.stage, Stage::Saved | Stage::Over(_)) {
             let done = match self.dialogue.next_step() {
                 Ok(None) => break,
                 Ok(Some(step)) => self.step(step, verdicts, context),
@@ -159,6 +269,8 @@ impl Backend {
             Step::StartTls => context.act(Action::StartTls(Peer::Upstream(self.id), Vec::new())),
             Step::Ready => {
                 if let Some(reply) = self.dialogue.tls_refusal.take() {
+                    // The next delivery asks for TLS again.
+                    self.reusable_for = None;
                     let address = self.target.address;
                     let words =
                         format!("backend {address} rejects STARTTLS, using no TLS: {reply}");
@@ -168,6 +280,9 @@ impl Backend {
             }
             Step::Line(line) => {
                 let reply = Reply::of(&line).ok_or_else(|| Failure::Protocol(shown(&line)))?;
+                if !reply.is_last && matches!(self.stage, Stage::Resuming(_)) {
+                    return Ok(());
+                }
                 let (enhanced, text) = reply.enhanced();
                 self.text.extend((!self.text.is_empty()).then_some(b' '));
                 self.text.extend(clean(text));
@@ -188,31 +303,46 @@ impl Backend {
 
     /// The capabilities are known: sends XCLIENT if that is still due, or else MAIL.
     fn begin(&mut self, origin: &Origin) -> Result<(), Failure> {
-        let list = &self.dialogue.capabilities;
-        if let Some(session) = self.session.take() {
-            let (ttl, port) = (origin.ttl.to_string(), origin.client.port().to_string());
-            let address = address_field(origin.client.ip());
-            let all = [
-                ("HELO", origin.hello.client.as_bytes()),
-                ("PROTO", b"LMTP"),
-                ("SESSION", session.as_bytes()),
-                ("CLIENT-TRANSPORT", origin.transport().as_bytes()),
-                ("TTL", ttl.as_bytes()),
-                // A client at a Unix socket has none, and Dovecot refuses 0.
-                ("PORT", port.trim_start_matches('0').as_bytes()),
-                ("ADDR", address.as_bytes()),
-            ];
-            let fields = xclient_fields(list, &all);
-            if !fields.is_empty() {
-                let commands = xclient(&fields);
-                self.stage = Stage::Xclient(commands.len());
-                for command in commands {
-                    self.dialogue.say(&[command.as_bytes()]);
-                }
-                return Ok(());
-            }
+        if !self.has_sent_xclient
+            && let commands @ 1.. = self.send_xclient(origin)
+        {
+            self.stage = Stage::Xclient(commands);
+            return Ok(());
         }
-        let (sender, mut parameters) = (&self.sender, String::new());
+        self.send_mail()
+    }
+
+    /// Names the client, as far as the backend offers that. Returns the number of commands.
+    fn send_xclient(&mut self, origin: &Origin) -> usize {
+        let ttl = origin.ttl.to_string();
+        let port = origin.client.port().to_string();
+        let address = address_field(origin.client.ip());
+        let all = [
+            ("HELO", origin.hello.client.as_bytes()),
+            ("PROTO", b"LMTP"),
+            ("SESSION", self.session.as_bytes()),
+            ("CLIENT-TRANSPORT", origin.transport().as_bytes()),
+            ("TTL", ttl.as_bytes()),
+            // A client at a Unix socket has none, and Dovecot refuses 0.
+            ("PORT", port.trim_start_matches('0').as_bytes()),
+            ("ADDR", address.as_bytes()),
+        ];
+        let fields = xclient_fields(&self.dialogue.capabilities, &all);
+        if fields.is_empty() {
+            return 0;
+        }
+        let commands = xclient(&fields);
+        for command in &commands {
+            self.dialogue.say(&[command.as_bytes()]);
+        }
+        self.has_sent_xclient = true;
+        commands.len()
+    }
+
+    fn send_mail(&mut self) -> Result<(), Failure> {
+        let list = &self.dialogue.capabilities;
+        let sender = &self.sender;
+        let mut parameters = String::new();
         if let Some(body) = sender.body.filter(|_| list.has("8BITMIME")) {
             parameters += &format!(" BODY={body}");
         }
@@ -257,6 +387,20 @@ impl Backend {
                 self.dialogue.ask_for_capabilities();
             }
             Stage::Xclient(count) if answer.is_positive() => self.stage = Stage::Xclient(count - 1),
+            Stage::Resuming(0) if is_accepted => self.stage = Stage::Mail,
+            Stage::Resuming(count @ 1..) if &answer.code == b"220" => {
+                self.stage = Stage::Resuming(count - 1)
+            }
+            Stage::Mail if self.is_on_trial && is_accepted => {
+                self.stage = Stage::Recipients;
+                self.deadline = Some(context.now + self.timeout.of_step());
+            }
+            // The backend may limit the messages of a connection.
+            Stage::Mail if self.is_on_trial => return Err(Failure::Protocol(answer.shown())),
+            // A process that has outlived a restart of its server may have lost its userdb.
+            Stage::Recipients if self.is_on_trial && answer.code[0] == b'4' => {
+                return Err(Failure::Protocol(answer.shown()));
+            }
             Stage::Mail if is_accepted => self.stage = Stage::Recipients,
             Stage::Mail if is_refusal => self.stage = Stage::Refused(answer),
             Stage::Refused(refusal) if is_answer && !self.asked.is_empty() => {
@@ -290,6 +434,7 @@ impl Backend {
         let Some(mut rcpt) = self.asked.pop_front() else {
             return;
         };
+        self.is_on_trial = false;
         if answer.is_positive() {
             self.accepted.push_back(rcpt.hold);
             verdicts.push((rcpt.hold, Verdict::Accepted));
@@ -306,6 +451,9 @@ impl Backend {
         if self.renews_timeout() {
             self.deadline = Some(context.now + self.timeout.of_answer());
         }
+        if !answer.is_positive() || self.is_overdue {
+            self.reusable_for = None;
+        }
         // SMTP has one answer for all recipients.
         let count = match self.target.route.is_smtp {
             true => self.accepted.len(),
@@ -315,6 +463,7 @@ impl Backend {
         verdicts.extend(holds.map(|hold| (hold, Verdict::Answered(answer.clone()))));
         match self.stage {
             _ if !self.accepted.is_empty() => {}
+            Stage::Sent if self.reusable_for.is_some() => self.stage = Stage::Saved,
             Stage::Sent if self.is_overdue && self.pipelines() => self.part(context),
             _ => self.quit(context),
         }
@@ -337,7 +486,7 @@ impl Backend {
     fn go_on(&mut self, verdicts: &mut Verdicts, context: &mut Context) {
         while !self.queued.is_empty() {
             let may_ask = match &self.stage {
-                Stage::Mail => self.pipelines(),
+                Stage::Resuming(_) | Stage::Mail => self.pipelines(),
                 Stage::Recipients => self.asked.is_empty() || self.pipelines(),
                 Stage::Refused(refusal) => {
                     let refused = |it: Rcpt| (it.hold, Verdict::Answered(refusal.clone()));
@@ -354,7 +503,7 @@ impl Backend {
         self.flush(context);
         let waits = match self.stage {
             Stage::Recipients | Stage::Refused(_) => !self.asked.is_empty(),
-            Stage::Over(_) => false,
+            Stage::Saved | Stage::Over(_) => false,
             _ => true,
         };
         let new_deadline = context.now + self.timeout.of_step();
@@ -444,6 +593,9 @@ impl Backend {
         if self.deadline.is_none_or(|at| at > context.now) {
             return;
         }
+        if matches!(self.stage, Stage::Resuming(_) | Stage::Mail) && self.redial(context) {
+            return;
+        }
         let failure = Failure::Timeout(match self.has_message() {
             true => self.timeout.of_answer(),
             false => self.timeout.of_step(),
@@ -464,9 +616,15 @@ impl Backend {
         }
     }
 
-    /// Closes the connection. Answers that have come stay as they are; all other recipients fail.
+    /// Closes the connection. Answers that have come stay as they are; all other recipients fail, unless a new connection
+    /// replaces one on trial.
     pub fn fail(&mut self, failure: Failure, verdicts: &mut Verdicts, context: &mut Context) {
         if matches!(self.stage, Stage::Over(_)) {
+            return;
+        }
+        if failure.is_of_connection()
+            && (matches!(self.stage, Stage::Redialling) || self.redial(context))
+        {
             return;
         }
         let has_message = self.has_message();
@@ -482,7 +640,7 @@ impl Backend {
     pub fn quit(&mut self, context: &mut Context) {
         match self.stage {
             Stage::Over(_) => {}
-            Stage::Recipients | Stage::Refused(_) | Stage::Data | Stage::Sent
+            Stage::Recipients | Stage::Refused(_) | Stage::Data | Stage::Sent | Stage::Saved
                 if self.asked.is_empty() =>
             {
                 self.dialogue.log_out();

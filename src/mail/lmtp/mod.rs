@@ -8,6 +8,7 @@
 //! | `body` | dots and line ends of a message |
 //! | `transaction` | one message and its recipients |
 //! | `backend` | one connection to a backend |
+//! | `reuse` | what such a connection carries to the next transaction |
 //! | `verdict` | what a backend has made of a recipient |
 //! | `timeout` | how long a backend may take |
 //! | `overdue` | backends that may still write after their timeout |
@@ -21,6 +22,7 @@ mod overdue;
 mod probe;
 mod received;
 mod replies;
+mod reuse;
 mod server;
 #[cfg(test)]
 mod tests;
@@ -31,6 +33,7 @@ mod verdict;
 use crate::backend_dialogue::{BackendSyntax, CapabilitySource};
 
 pub use probe::Utf8Probe;
+pub use reuse::{ClientFields, IdleSession, QUIT};
 pub use server::Lmtp;
 pub use timeout::BackendTimeout;
 
@@ -63,6 +66,8 @@ pub struct Policy {
     pub backend_timeout: BackendTimeout,
     /// `lmtp_add_received_header`.
     pub adds_received: bool,
+    /// `lmtp_backend_idle_connections` is not 0.
+    pub reuses_connections: bool,
     /// `recipient_delimiter`.
     pub detail_delimiters: String,
     /// A backend has SMTPUTF8, or none has answered yet.

@@ -348,12 +348,18 @@ impl Transaction {
             event => self.tell_backend(event, &mut verdicts, shared.context),
         }
         self.settle(verdicts, shared);
+        // Only now, since the release of a recipient counts the bytes of its connection.
+        for backend in &mut self.backends {
+            backend.hand_over(shared.context);
+        }
     }
 
     fn tell_backend(&mut self, event: Event<'_>, verdicts: &mut Verdicts, context: &mut Context) {
         let (Event::Received(Peer::Upstream(id), _)
         | Event::Finished(Peer::Upstream(id))
         | Event::Secured(Peer::Upstream(id))
+        | Event::Connected(id)
+        | Event::Reused(id, _)
         | Event::Failed(id, _)
         | Event::Piece(id, _)
         | Event::Replayed(id, _)) = event
@@ -365,6 +371,8 @@ impl Transaction {
         };
         match event {
             Event::Received(_, bytes) => backend.receive(bytes, verdicts, context),
+            Event::Connected(_) => backend.connected(),
+            Event::Reused(_, idle) => backend.resume(idle, verdicts, context),
             Event::Secured(_) => backend.secured(context),
             Event::Piece(_, piece) => backend.piece(piece, context),
             Event::Replayed(_, Ok(())) => backend.end_message(context),
@@ -396,17 +404,13 @@ impl Transaction {
         let at = known.unwrap_or_else(|| {
             *shared.numbers += 1;
             let id = UpstreamId(*shared.numbers);
-            shared.context.act(Action::Dial(id, hold));
             let session = format!("{}:P{}", self.id, self.backends.len() + 1);
             let of_passdb = place.timeout.map(BackendTimeout::Configured);
             let timeout = of_passdb.unwrap_or(self.policy.backend_timeout);
             let mail = (Arc::clone(&self.sender), session);
-            self.backends.push(Backend::new(
-                (id, place.target),
-                mail,
-                timeout,
-                shared.context,
-            ));
+            let mut backend = Backend::new((id, place.target), mail, timeout, shared.context);
+            backend.dial(hold, &self.policy, shared.context);
+            self.backends.push(backend);
             self.backends.len() - 1
         });
         self.backends[at].add(rcpt, verdicts, shared.context);

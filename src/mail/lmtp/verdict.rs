@@ -45,6 +45,14 @@ impl Failure {
         }
     }
 
+    /// Whether an established connection has broken, so that another one might succeed.
+    pub fn is_of_connection(&self) -> bool {
+        matches!(
+            self,
+            Failure::Upstream(UpstreamFailure::Lost(_)) | Failure::Closed | Failure::Protocol(_)
+        )
+    }
+
     /// The failure's text for the client, which must not see addresses and settings.
     pub fn word(&self) -> &'static str {
         match self {

@@ -25,6 +25,7 @@ use homing_wire::identity::BackendService;
 
 use crate::check::Route;
 use crate::dialogue::backend::StartTls;
+use crate::lmtp::{ClientFields, IdleSession};
 use crate::log::Level;
 use crate::origin::Origin;
 
@@ -192,7 +193,9 @@ pub enum Event<'a> {
     Secured(Peer),
     /// The upstream is usable, behind the PROXY header and implicit TLS.
     Connected(UpstreamId),
-    /// The upstream is gone, and closed.
+    /// [`Action::Reuse`] has found an idle connection, which may have died unnoticed.
+    Reused(UpstreamId, IdleSession),
+    /// The upstream is gone, and closed. A reused one still needs [`Action::Redial`] or [`Action::Close`].
     Failed(UpstreamId, UpstreamFailure),
     /// The answer to [`Action::Hold`]. Also a hold that has failed is released, for its line in the log.
     Placed(HoldId, Result<Place, Unplaced>),
@@ -277,6 +280,13 @@ pub enum Action {
     Release(HoldId, Outcome, String),
     /// Connect to the target of a hold.
     Dial(UpstreamId, HoldId),
+    /// As [`Action::Dial`], but an idle LMTP connection will do. [`Event::Reused`] is the answer then.
+    Reuse(UpstreamId, HoldId, ClientFields),
+    /// Close a reused connection, and dial a new one under its number. Until [`Event::Connected`] all bytes, and the
+    /// loss of a connection, belong to the old one.
+    Redial(UpstreamId, HoldId),
+    /// The upstream's transaction is over, and it counts as closed. The shell keeps it for another, or says QUIT.
+    Cache(UpstreamId, IdleSession),
     /// Name the backends that are up, of all tags.
     ListBackends,
     /// Connect to one of them, for a command that opens no mailbox.

@@ -75,6 +75,7 @@ impl RoutedService {
                     false => BackendTimeout::Default(config.lmtp_backend_timeout),
                 },
                 adds_received: config.lmtp_add_received_header,
+                reuses_connections: config.lmtp_backend_idle_connections > 0,
                 detail_delimiters: config.recipient_delimiter.clone(),
                 offers_utf8: builder.offers_utf8,
             }),

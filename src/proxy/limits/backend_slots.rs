@@ -2,13 +2,16 @@
 //!
 //! A slow backend and a hung one look alike until the slow one completes a delivery. So new deliveries to a stalled
 //! backend wait before they connect. They go on when it completes one, and can still be deferred without a duplicate.
+//!
+//! Idle connections share the limit, but defer no delivery: one that needs their room has their threads close them.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Weak};
 
 use homing_core::Mono;
+use homing_user_table::homes::Wake;
 use homing_wire::identity::BackendId;
 use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
 use parking_lot::Mutex;
@@ -22,6 +25,9 @@ const STALLED_AFTER: u64 = Mono::SECOND;
 /// A stalled backend counts as hung this long after it has got its last delivery. Waiting deliveries occupy the MTA's
 /// slots until then. Dovecot allows a Sieve filter half of it.
 const HUNG_AFTER: u64 = 20 * Mono::SECOND;
+/// A backend that owes a greeting for this long may be at its `process_limit`. No connection to it is kept then, or
+/// later deliveries would overtake the waiting one again and again.
+const CROWDED_AFTER: u64 = Mono::SECOND / 4;
 
 /// Whether a delivery may connect to its backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +38,13 @@ pub(crate) enum Admission {
     Pending,
     /// The backend hangs. The delivery is deferred.
     Denied,
+}
+
+/// How an idle connection is told to yield.
+struct IdleClaim {
+    has_yielded: AtomicBool,
+    /// Has the connection's thread look at `has_yielded`.
+    wake: Wake,
 }
 
 /// The deliveries in progress at one backend.
@@ -49,9 +62,24 @@ struct BackendLoad {
     /// No delivery waits for admission until the backend completes one. Otherwise each timeout at a hung backend would
     /// let new deliveries fill the MTA's slots again.
     is_hung: bool,
+    /// When each connection was begun that still waits for its greeting.
+    ungreeted: Vec<Mono>,
+    /// The idle connections of all threads, oldest first. An entry is void once its [`IdleSlot`] is dropped.
+    idle: Vec<Weak<IdleClaim>>,
 }
 
 impl BackendLoad {
+    fn count_idle(&mut self) -> usize {
+        self.idle.retain(|claim| claim.strong_count() > 0);
+        self.idle.len()
+    }
+
+    fn end_wait_for_greeting(&mut self, dialled: Option<Mono>) {
+        if let Some(position) = self.ungreeted.iter().position(|at| Some(*at) == dialled) {
+            self.ungreeted.swap_remove(position);
+        }
+    }
+
     fn admit(&mut self, now: Mono) -> Admission {
         let is_stalled = now.since(*self.owes_since.get_or_insert(now)) >= STALLED_AFTER;
         if !is_stalled || self.unanswered < STALLED_LIMIT {
@@ -102,6 +130,8 @@ impl BackendSlots {
         Some(BackendSlot {
             slots: Arc::clone(self),
             backend,
+            limit,
+            dialled: None,
             has_fixed_limit: configured_limit != 0,
             is_unanswered: false,
         })
@@ -116,11 +146,15 @@ impl BackendSlots {
         );
         let help = "Deliveries in progress at a backend.";
         out.family("homing_lmtp_backend_connections", Kind::Gauge, help);
-        let loads = self.loads.lock();
+        let mut loads = self.loads.lock();
         let busy = loads.iter().filter(|(_, load)| load.count > 0);
         for (backend, load) in busy.take(BACKENDS_MAX) {
             out.sample(&[("backend", &backend.to_string())], load.count);
         }
+        let help = "Connections to backends that wait for another delivery.";
+        out.family("homing_lmtp_backend_idle_connections", Kind::Gauge, help);
+        let idle: usize = loads.values_mut().map(BackendLoad::count_idle).sum();
+        out.sample(&[], idle);
     }
 }
 
@@ -128,6 +162,9 @@ impl BackendSlots {
 pub(crate) struct BackendSlot {
     slots: Arc<BackendSlots>,
     backend: BackendId,
+    limit: usize,
+    /// When the connection was begun, until the backend has said something.
+    dialled: Option<Mono>,
     /// The configured limit applies whether or not the backend answers.
     has_fixed_limit: bool,
     is_unanswered: bool,
@@ -155,6 +192,22 @@ impl BackendSlot {
         admission
     }
 
+    /// The delivery opens a new connection. Idle connections beyond the limit yield to it.
+    pub fn begin_connection(&mut self, now: Mono) {
+        let mut loads = self.slots.loads.lock();
+        let load = loads.entry(self.backend).or_default();
+        load.end_wait_for_greeting(self.dialled.replace(now));
+        load.ungreeted.push(now);
+        let room = self.limit.saturating_sub(load.count);
+        let surplus = load.count_idle().saturating_sub(room);
+        let yielding = Vec::from_iter(load.idle.drain(..surplus));
+        drop(loads);
+        for claim in yielding.iter().filter_map(Weak::upgrade) {
+            claim.has_yielded.store(true, Relaxed);
+            (claim.wake)();
+        }
+    }
+
     /// `true`: something was sent to the backend. `false`: something came from it.
     pub fn set_unanswered(&mut self, is_unanswered: bool) {
         if std::mem::replace(&mut self.is_unanswered, is_unanswered) == is_unanswered {
@@ -163,6 +216,7 @@ impl BackendSlot {
         if let Some(load) = self.slots.loads.lock().get_mut(&self.backend) {
             load.unanswered += usize::from(is_unanswered);
             load.unanswered -= usize::from(!is_unanswered);
+            load.end_wait_for_greeting(self.dialled.take());
         }
     }
 
@@ -172,12 +226,45 @@ impl BackendSlot {
             load.complete(now);
         }
     }
+
+    /// As [`BackendSlot::complete`], for a connection that is to stay open. `wake` is called when it has to yield.
+    /// `None`: the backend has `max_idle` such connections, or needs the room.
+    pub fn complete_and_idle(self, max_idle: usize, wake: Wake, now: Mono) -> Option<IdleSlot> {
+        let mut loads = self.slots.loads.lock();
+        let load = loads.get_mut(&self.backend)?;
+        load.complete(now);
+        let idle = load.count_idle();
+        let is_crowded = load
+            .ungreeted
+            .iter()
+            .any(|dialled| now >= dialled.after(CROWDED_AFTER));
+        if is_crowded || idle >= max_idle || load.count + idle > self.limit {
+            return None;
+        }
+        let claim = Arc::new(IdleClaim {
+            has_yielded: AtomicBool::new(false),
+            wake,
+        });
+        load.idle.push(Arc::downgrade(&claim));
+        Some(IdleSlot(claim))
+    }
+}
+
+/// An idle connection's share of `lmtp_backend_max_connections`.
+pub(crate) struct IdleSlot(Arc<IdleClaim>);
+
+impl IdleSlot {
+    /// Whether a delivery has taken the share, so that the connection must be closed.
+    pub fn has_yielded(&self) -> bool {
+        self.0.has_yielded.load(Relaxed)
+    }
 }
 
 impl Drop for BackendSlot {
     fn drop(&mut self) {
         if let Some(load) = self.slots.loads.lock().get_mut(&self.backend) {
             load.count -= 1;
+            load.end_wait_for_greeting(self.dialled);
             load.unanswered -= usize::from(self.is_unanswered);
         }
     }
@@ -259,6 +346,37 @@ mod tests {
             slot.set_unanswered(false);
         }
         assert_eq!(admit_all(&slots, 0, second(60)).len(), STALLED_LIMIT);
+    }
+
+    fn idle(slot: BackendSlot, now: Mono) -> Option<IdleSlot> {
+        slot.complete_and_idle(2, Arc::new(|| ()), now)
+    }
+
+    #[test]
+    fn few_connections_stay_idle_and_the_oldest_yields_at_the_limit() {
+        let slots = Arc::default();
+        let done = admit_all(&slots, 3, second(0)).into_iter();
+        let kept = Vec::from_iter(done.filter_map(|slot| idle(slot, second(0))));
+        let mut deliveries = Vec::new();
+        for expected in [[false, false], [true, false], [true, true]] {
+            let mut slot = slots.take(BACKEND, 3).unwrap();
+            slot.begin_connection(second(1));
+            deliveries.push(slot);
+            assert_eq!(
+                Vec::from_iter(kept.iter().map(IdleSlot::has_yielded)),
+                expected
+            );
+        }
+    }
+
+    #[test]
+    fn no_connection_stays_idle_while_another_waits_for_a_process() {
+        let slots = Arc::default();
+        let mut deliveries = admit_all(&slots, 3, second(0));
+        deliveries[0].begin_connection(second(0));
+        assert!(idle(deliveries.remove(2), second(1)).is_none());
+        deliveries[0].set_unanswered(false);
+        assert!(idle(deliveries.remove(1), second(1)).is_some());
     }
 
     #[test]

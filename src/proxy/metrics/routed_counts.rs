@@ -17,6 +17,8 @@ pub(crate) const RESULTS: [&str; 5] = ["ok", "refused", "failed", "in_doubt", "c
 pub(crate) struct RoutedCounts {
     requests: [[AtomicU64; RESULTS.len()]; RoutedProtocol::ALL.len()],
     duplicates: AtomicU64,
+    reuses: AtomicU64,
+    replacements: AtomicU64,
     spool_failures: AtomicU64,
     deferred_by_backend: AtomicU64,
     deferred_for_quota: AtomicU64,
@@ -51,6 +53,16 @@ impl RoutedCounts {
             }
         };
         counter.fetch_add(1, Relaxed);
+    }
+
+    /// Counts a delivery that has got an idle connection.
+    pub(crate) fn count_reuse(&self) {
+        self.reuses.fetch_add(1, Relaxed);
+    }
+
+    /// Counts a reused connection that a new one had to replace.
+    pub(crate) fn count_replacement(&self) {
+        self.replacements.fetch_add(1, Relaxed);
     }
 
     pub(crate) fn count_spool_failure(&self) {
@@ -94,6 +106,18 @@ impl RoutedCounts {
         out.samples(
             "place",
             [("memory", memory), ("file", all.saturating_sub(memory))],
+        );
+        let help = "Deliveries that began on an idle connection to their backend.";
+        out.counter(
+            "homing_lmtp_backend_reuses",
+            help,
+            self.reuses.load(Relaxed),
+        );
+        let help = "Reused connections that failed before the message, and were replaced.";
+        out.counter(
+            "homing_lmtp_backend_replacements",
+            help,
+            self.replacements.load(Relaxed),
         );
         self.backend_slots.write_metrics(out);
     }

@@ -10,6 +10,7 @@ use homing_os::driver::{Driver, Sock};
 use homing_wire::identity::BackendService;
 use homing_wire::traffic::TrafficCounts;
 
+use super::link_cache::ReuseTerms;
 use crate::limits::backend_slots::BackendSlot;
 
 /// How long a backend may take to close after its goodbye.
@@ -28,6 +29,10 @@ pub(super) struct RoutedLink {
     out: Vec<Vec<u8>>,
     /// The link's share of `lmtp_backend_max_connections`.
     pub slot: Option<BackendSlot>,
+    /// `None`: the connection serves no other delivery.
+    pub terms: Option<Box<ReuseTerms>>,
+    /// The bytes that were sent for earlier deliveries. `None`: the connection is new.
+    sent_earlier: Option<u64>,
     /// The dialogue knows that it is connected.
     pub is_announced: bool,
     /// Nothing more comes from it.
@@ -53,6 +58,8 @@ impl RoutedLink {
             address,
             out: Vec::new(),
             slot: None,
+            terms: None,
+            sent_earlier: None,
             is_announced: false,
             has_finished: false,
             is_finishing: false,
@@ -61,6 +68,23 @@ impl RoutedLink {
             received: 0,
             counted: TrafficCounts::default(),
         }
+    }
+
+    /// Begins another delivery, whose bytes are counted from zero.
+    pub fn reuse(&mut self, slot: BackendSlot) {
+        self.slot = Some(slot);
+        self.sent_earlier = Some(self.upstream.sent);
+        self.received = 0;
+        self.counted = TrafficCounts::default();
+    }
+
+    pub fn is_reused(&self) -> bool {
+        self.sent_earlier.is_some()
+    }
+
+    /// Whether the connection is open, and nothing waits to be sent.
+    pub fn is_at_rest(&self, io: &dyn Driver) -> bool {
+        !self.has_finished && self.out.is_empty() && io.waiting(self.sock()) == 0
     }
 
     /// Whether the backend has had its time to close after the goodbye.
@@ -77,7 +101,7 @@ impl RoutedLink {
     }
 
     pub fn sent(&self) -> u64 {
-        self.upstream.sent
+        self.upstream.sent - self.sent_earlier.unwrap_or(0)
     }
 
     /// The bytes that have passed since the last call.
@@ -153,7 +177,7 @@ impl RoutedLink {
         if !is_wanted || self.is_left_unread || self.has_finished || !self.upstream.is_connected() {
             return;
         }
-        match streams || self.is_parting() {
+        match streams || self.is_reused() || self.is_parting() {
             true => io.read_ahead(self.sock()),
             false => io.read(self.sock()),
         }

@@ -14,7 +14,7 @@ use homing_tls::{TlsError, TlsErrorKind, TlsPeer};
 use homing_wire::identity::{BackendId, BackendService};
 
 use super::client::Client;
-use super::context::RoutedContext;
+use super::context::{LinkOwner, RoutedContext};
 use super::hold::Hold;
 use super::link::RoutedLink;
 use crate::backend::link::Caller;
@@ -136,7 +136,7 @@ impl Client {
                 DialError::Fenced => UpstreamFailure::Aborted(FENCED),
                 DialError::Io(error) => UpstreamFailure::Connect(error.to_string()),
             })?;
-        entry.insert((self.key, id));
+        entry.insert(LinkOwner::Client(self.key, id));
         Ok(RoutedLink::new(upstream, token, address))
     }
 
@@ -233,6 +233,7 @@ impl Client {
     /// Fails a link. Its holds learn of a failed handshake here, since the dialogue sees only a lost connection.
     fn tls_failed(&mut self, id: UpstreamId, error: &TlsError, env: &mut RoutedContext<'_>) {
         if let Some(link) = self.links.get(&id)
+            && !link.is_reused()
             && error.kind() != TlsErrorKind::Other
         {
             for hold in self.holds.values_mut() {
@@ -255,7 +256,11 @@ impl Client {
             true => UpstreamFailure::Lost(why),
             false => UpstreamFailure::Connect(why),
         };
-        self.drop_link(id, env);
+        match self.links.get_mut(&id).filter(|link| link.is_reused()) {
+            // The dialogue closes the link, or replaces it and needs its slot for that.
+            Some(link) => link.has_finished = true,
+            None => self.drop_link(id, env),
+        }
         self.tell(Event::Failed(id, failure), env);
     }
 

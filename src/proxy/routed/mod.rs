@@ -8,6 +8,7 @@
 //! | `hold`, `holds` | the place and session of one of its users; how it gets and loses them |
 //! | `hold_rules` | how the holds of the protocols differ |
 //! | `link`, `links` | one of its connections to backends; how it opens and closes them |
+//! | `link_cache`, `reuse` | the thread's idle LMTP connections; how deliveries take and return them |
 //! | `pending_dials` | deliveries that wait for a stalled backend |
 //! | `spool` | its message |
 //! | `passdb` | lookups at Dovecot's auth |
@@ -22,11 +23,13 @@ mod hold;
 mod hold_rules;
 mod holds;
 mod link;
+mod link_cache;
 mod links;
 mod observation;
 mod own_sessions;
 mod passdb;
 mod pending_dials;
+mod reuse;
 mod spool;
 mod stall;
 
@@ -48,8 +51,9 @@ use crate::thread::context::ThreadResources;
 use crate::timers::Timer;
 use crate::token::Token;
 use client::Client;
-use context::{RoutedContext, RoutedResources};
+use context::{LinkOwner, RoutedContext, RoutedResources};
 pub(crate) use duplicates_file::{save_duplicates, take_saved_duplicates};
+use link_cache::LinkCache;
 use passdb::Passdb;
 
 /// How long deliveries may keep the old process of an upgrade beyond `shutdown_timeout`. Their own timeouts end them
@@ -74,6 +78,7 @@ impl RoutedClients {
             clients: Slab::new(),
             common: RoutedResources {
                 links: Slab::new(),
+                cache: LinkCache::default(),
                 passdb: Passdb::default(),
                 files: SpoolFiles::default(),
                 balance: Arc::clone(balance),
@@ -128,13 +133,18 @@ impl RoutedClients {
             Token::RoutedClient(key) => {
                 self.with_client(key, thread, now, |client, env| client.happened(event, env));
             }
-            Token::RoutedBackend(link) => {
-                if let Some(&(key, id)) = self.common.links.get(link) {
+            Token::RoutedBackend(link) => match self.common.links.get(link) {
+                Some(&LinkOwner::Client(key, id)) => {
                     self.with_client(key, thread, now, |client, env| {
                         client.link_happened(id, event, env)
                     });
                 }
-            }
+                Some(LinkOwner::Cache) => {
+                    let RoutedResources { cache, links, .. } = &mut self.common;
+                    cache.happened(link, &event, links, &mut *thread.io);
+                }
+                None => {}
+            },
             _ => self.common.passdb.handle_event(&event, &mut *thread.io),
         }
     }
@@ -171,9 +181,18 @@ impl RoutedClients {
         }
     }
 
-    /// Call it ten times a second, for the passdb and for the end of service.
+    /// Ends the idle connections that have expired, have yielded to a delivery, or whose backend has changed.
+    pub fn sweep_cache(&mut self, thread: &mut ThreadResources, now: Mono) {
+        let RoutedResources { cache, links, .. } = &mut self.common;
+        if !cache.is_empty() && thread.placement.permit().lapse().is_none() {
+            cache.sweep(&thread.placement.snapshot(), links, &mut *thread.io, now);
+        }
+    }
+
+    /// Call it ten times a second, for the passdb, idle connections and the end of service.
     pub fn tick(&mut self, thread: &mut ThreadResources, now: Mono) {
         self.common.passdb.tick(&mut *thread.io, now);
+        self.sweep_cache(thread, now);
         if self.last_moment.take_if(|at| now >= *at).is_some() {
             let spares_deliveries = now < self.deliveries_until;
             self.with_each(thread, now, |client, env| {
@@ -204,6 +223,12 @@ impl RoutedClients {
 
     /// A backend's address has changed: nothing more may reach the former one.
     pub fn leave_address(&mut self, backend: BackendId, thread: &mut ThreadResources, now: Mono) {
+        let RoutedResources { cache, links, .. } = &mut self.common;
+        cache.close_where(
+            |link| link.address().id() == backend,
+            links,
+            &mut *thread.io,
+        );
         self.with_each(thread, now, |client, env| {
             client.leave_address(backend, env)
         });
@@ -211,12 +236,15 @@ impl RoutedClients {
 
     /// The lease has lapsed: nothing more may reach a backend.
     pub fn fence(&mut self, thread: &mut ThreadResources, now: Mono) {
+        let RoutedResources { cache, links, .. } = &mut self.common;
+        cache.close_where(|_| true, links, &mut *thread.io);
         self.with_each(thread, now, Client::fence);
     }
 
     /// Clients finish their request by `until`, and begin no other.
     pub fn retire(&mut self, until: Mono, thread: &mut ThreadResources, now: Mono) {
         self.last_moment = Some(until);
+        self.common.cache.retire(&mut *thread.io, now);
         self.with_each(thread, now, |client, env| client.tell(Event::Retire, env));
     }
 
@@ -233,6 +261,7 @@ impl RoutedClients {
 
     /// A listener serves this from now on. Clients with an old password finish their command, and begin no other.
     pub fn reloaded(&mut self, newer: &RoutedService, thread: &mut ThreadResources, now: Mono) {
+        self.common.cache.clear(&mut *thread.io, now);
         if newer.spec.protocol == RoutedProtocol::Doveadm {
             self.with_each(thread, now, |client, env| {
                 if client.service.is_outdated_by(newer) {
@@ -245,6 +274,7 @@ impl RoutedClients {
     /// The proxy is back in its tier: requests have their time again.
     pub fn reopen(&mut self) {
         self.last_moment = None;
+        self.common.cache.reopen();
     }
 
     /// Ends all requests now.

@@ -1,5 +1,6 @@
 //! Connects a client's deliveries when their backends admit them.
 
+use homing_mail::lmtp::ClientFields;
 use homing_mail::routed::{Event, HoldId, RoutedProtocol, UpstreamFailure, UpstreamId};
 
 use super::client::Client;
@@ -10,6 +11,8 @@ use crate::limits::backend_slots::{Admission, BackendSlot};
 pub(super) struct PendingDial {
     upstream: UpstreamId,
     hold: HoldId,
+    /// `Some`: an idle connection will do.
+    fields: Option<ClientFields>,
     slot: BackendSlot,
 }
 
@@ -19,6 +22,7 @@ impl Client {
         &mut self,
         upstream: UpstreamId,
         hold: HoldId,
+        fields: Option<ClientFields>,
         env: &mut RoutedContext<'_>,
     ) {
         let is_delivery = self.service.spec.protocol == RoutedProtocol::Lmtp;
@@ -34,6 +38,7 @@ impl Client {
         let dial = PendingDial {
             upstream,
             hold,
+            fields,
             slot,
         };
         self.try_dial(dial, env);
@@ -54,10 +59,7 @@ impl Client {
         }
         match dial.slot.admit(env.now) {
             Admission::Granted => {
-                self.dial(dial.upstream, dial.hold, env);
-                if let Some(link) = self.links.get_mut(&dial.upstream) {
-                    link.slot = Some(dial.slot);
-                }
+                self.connect_delivery(dial.upstream, dial.hold, dial.fields, dial.slot, env)
             }
             Admission::Pending => self.pending_dials.push(dial),
             Admission::Denied => {

@@ -244,6 +244,7 @@ impl Worker {
                     self.heed_permit();
                     self.routed.wake(key, &mut self.thread, now);
                 }
+                Token::RoutedBackend(_) => self.routed.sweep_cache(&mut self.thread, now),
                 other => unreachable!("{other:?} waits for no turn"),
             }
         }

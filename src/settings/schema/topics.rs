@@ -131,6 +131,7 @@ pub(super) static TOPICS: [Topic; 16] = [
         heading: "Delivery",
         settings: &[
             key::lmtp_backend_max_connections,
+            key::lmtp_backend_idle_connections,
             key::lmtp_backend_timeout,
             key::lmtp_max_message_size,
             key::lmtp_max_recipients,

@@ -222,6 +222,7 @@ pub fn lmtp(script: &[u8]) -> bool {
         },
         greeting: "Homing ready.".to_owned(),
         adds_received: true,
+        reuses_connections: false,
         detail_delimiters: "+".to_owned(),
         offers_utf8: true,
     };

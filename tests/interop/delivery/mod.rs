@@ -3,4 +3,5 @@
 pub mod lmtp;
 pub mod postfix;
 pub mod quota_status;
+pub mod reuse;
 pub mod slow_deliveries;

@@ -28,6 +28,11 @@ pub enum Fault {
     Responds(&'static str),
     /// The backend offers STARTTLS, and cannot begin it.
     RejectsTls,
+    /// After a connection's first message, lines that begin with `command` get `response`. `None`: it is closed.
+    WhenReused {
+        command: &'static str,
+        response: Option<&'static str>,
+    },
 }
 
 #[derive(Default)]
@@ -38,6 +43,7 @@ struct Shared {
     commands: Mutex<Vec<String>>,
     /// A connection was reset while it hung.
     was_reset: AtomicBool,
+    has_quit_after_mail: AtomicBool,
 }
 
 /// A mock LMTP backend that refuses recipients that begin with `unknown`.
@@ -80,6 +86,11 @@ impl LmtpBackend {
             .any(|it| it.contains(text))
     }
 
+    /// Whether a connection that has carried a message got QUIT.
+    pub fn has_quit_after_mail(&self) -> bool {
+        self.shared.has_quit_after_mail.load(Ordering::Relaxed)
+    }
+
     pub fn was_reset(&self) -> bool {
         self.shared.was_reset.load(Ordering::Relaxed)
     }
@@ -89,13 +100,27 @@ fn serve(mut socket: &TcpStream, offer: &str, shared: &Shared) -> io::Result<()>
     let (mut reader, mut recipients) = (BufReader::new(socket), Vec::new());
     socket.set_nodelay(true)?;
     socket.write_all(b"220 backend ready\r\n")?;
+    let mut has_had_mail = false;
     loop {
         let mut line = String::new();
         reader.read_line(&mut line)?;
         shared.commands.lock().push(line.clone());
         let words: Vec<&str> = line.split([' ', '<', '>', '\r']).collect();
+        let fault = *shared.fault.lock();
+        if let Fault::WhenReused { command, response } = fault
+            && has_had_mail
+            && !line.is_empty()
+            && line.starts_with(command)
+        {
+            socket.write_all(response.ok_or(io::ErrorKind::Other)?.as_bytes())?;
+            continue;
+        }
+        has_had_mail |= matches!(words[0], "BDAT" | "DATA");
+        shared
+            .has_quit_after_mail
+            .fetch_or(has_had_mail && words[0] == "QUIT", Ordering::Relaxed);
         let answer = match words[0] {
-            "LHLO" if *shared.fault.lock() == Fault::RejectsTls => {
+            "LHLO" if fault == Fault::RejectsTls => {
                 format!("250-backend\r\n{offer}250-STARTTLS\r\n250 PIPELINING\r\n")
             }
             "STARTTLS" => "454 4.7.0 TLS not available\r\n".to_owned(),
@@ -162,7 +187,7 @@ fn save(
                 return Err(error);
             }
             (Fault::HangsAfterData, None) => std::thread::sleep(Duration::from_millis(10)),
-            (Fault::None | Fault::RejectsTls, None) => {
+            (Fault::None | Fault::RejectsTls | Fault::WhenReused { .. }, None) => {
                 return Ok("250 2.0.0 Saved\r\n".repeat(recipients.len()));
             }
             _ => break,

@@ -65,6 +65,7 @@ impl Replay {
             },
             greeting: "Homing ready.".to_owned(),
             adds_received: !script.contains("no header"),
+            reuses_connections: false,
             detail_delimiters: "+".to_owned(),
             offers_utf8: false,
         };

@@ -68,19 +68,79 @@ impl Sender {
     }
 }
 
-/// How many copies of each mail each user has, on all backends together. Panics if one is damaged.
-pub fn copies(site: &Path) -> BTreeMap<(usize, String), usize> {
-    let mut copies = BTreeMap::new();
-    for user in (0..USERS).map(user) {
-        let folders = BACKENDS.iter().flat_map(|backend| {
-            ["new", "cur"].map(|part| site.join(format!("{backend}.mail/{user}/{part}")))
-        });
-        for file in folders.flat_map(fs::read_dir).flatten().flatten() {
-            let text = fs::read_to_string(file.path()).expect("a message");
-            let (mail, (_, found)) = (number(&text), text.split_once("\n\n").expect("a body"));
-            assert!(found == body(mail), "{} is damaged", file.path().display());
-            *copies.entry((mail, user.clone())).or_default() += 1;
+/// One copy of a mail on a backend's disk.
+#[derive(Debug)]
+pub struct Stored {
+    pub mail: usize,
+    pub user: String,
+    pub backend: usize,
+    /// The transaction's name in the backend's log.
+    pub session: String,
+}
+
+impl Stored {
+    /// Dovecot numbers a connection's transactions from the second on.
+    pub fn came_by_reuse(&self) -> bool {
+        self.session
+            .rsplit_once(':')
+            .is_some_and(|(_, last)| last.starts_with('T'))
+    }
+}
+
+/// The session in the backend's Received header. Panics unless that header names the mail's own MTA and transaction.
+fn own_session(header: &str) -> String {
+    let hops = Vec::from_iter(header.split("\nReceived: ").skip(1));
+    let [backend, proxy, mta] = hops[..] else {
+        panic!("{header}")
+    };
+    let between = |hop: &str, start: &str, end: char| {
+        let (_, rest) = hop.split_once(start).expect(header);
+        rest.split_once(end).expect(header).0.to_owned()
+    };
+    for hop in [backend, proxy] {
+        assert_eq!(
+            between(hop, "([", ']'),
+            between(mta, "(mta-", ')'),
+            "{header}"
+        );
+    }
+    let session = between(backend, "\tid ", '\n');
+    assert!(
+        session.starts_with(&(between(proxy, "\tid ", '\n') + ":P")),
+        "{header}"
+    );
+    session
+}
+
+/// The copies on all backends. Panics if one is damaged, or names another mail's client.
+pub fn stored(site: &Path) -> Vec<Stored> {
+    let mut stored = Vec::new();
+    for (backend, name) in BACKENDS.iter().enumerate() {
+        for user in (0..USERS).map(user) {
+            let folders =
+                ["new", "cur"].map(|part| site.join(format!("{name}.mail/{user}/{part}")));
+            for file in folders.iter().flat_map(fs::read_dir).flatten().flatten() {
+                let text = fs::read_to_string(file.path()).expect("a message");
+                let mail = number(&text);
+                let (header, found) = text.split_once("\n\n").expect("a body");
+                assert!(found == body(mail), "{} is damaged", file.path().display());
+                stored.push(Stored {
+                    mail,
+                    user: user.clone(),
+                    backend,
+                    session: own_session(header),
+                });
+            }
         }
+    }
+    stored
+}
+
+/// How many copies of each mail each user has, on all backends together.
+pub fn copies(stored: &[Stored]) -> BTreeMap<(usize, String), usize> {
+    let mut copies = BTreeMap::new();
+    for copy in stored {
+        *copies.entry((copy.mail, copy.user.clone())).or_default() += 1;
     }
     copies
 }

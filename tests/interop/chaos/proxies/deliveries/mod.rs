@@ -1,6 +1,7 @@
 //! Real Postfixes deliver numbered mails through two proxies to real Dovecots, while the tier is maintained and breaks.
 //!
 //! Each event meets a delivery that a backend has stored and not yet answered. Only a kill may make it come twice.
+//! The proxies reuse their connections to the backends, and each mail must still name its own client there.
 //!
 //! | module | what it has |
 //! |---|---|
@@ -12,7 +13,7 @@ mod mails;
 mod rig;
 mod taps;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -25,7 +26,7 @@ use nix::sys::signal::Signal;
 use super::client::Client;
 use homing_kit::e2e::{BACKENDS, PATIENCE, now, wait_until};
 use homing_kit::standalone::line::Line;
-use mails::{Sender, USERS};
+use mails::{Sender, Stored, USERS};
 use rig::{MailPath, mta_address};
 use taps::Attempt;
 
@@ -84,7 +85,9 @@ fn postfix_loses_no_mail_and_only_a_kill_doubles_one() {
     });
     let logs = path.mtas.iter().map(|mta| mta.log()).collect::<String>();
     assert_eq!(logs.lines().find(|it| it.contains("status=bounced")), None);
-    let copies = mails::copies(path.tier.site.path());
+    let stored = mails::stored(path.tier.site.path());
+    assert_reused_and_logged(&path, &stored, &kills);
+    let copies = mails::copies(&stored);
     let lost: Vec<_> = (expected.iter().filter(|it| !copies.contains_key(it))).collect();
     assert!(lost.is_empty(), "lost: {lost:?}");
     assert_eq!(copies.len(), expected.len(), "mail in wrong mailboxes");
@@ -99,6 +102,42 @@ fn postfix_loses_no_mail_and_only_a_kill_doubles_one() {
         judge.moves(),
         judge.totals(),
     );
+}
+
+/// Each backend must have got mail on reused connections, and have logged each copy under the copy's own session.
+fn assert_reused_and_logged(path: &MailPath, stored: &[Stored], kills: &[Kill]) {
+    let attempts = path.taps.attempts();
+    for (number, backend) in path.tier.backends.iter().enumerate() {
+        let mut own = Vec::from_iter(stored.iter().filter(|copy| copy.backend == number));
+        let reused = own.iter().filter(|copy| copy.came_by_reuse()).count();
+        println!(
+            "backend {number}: {reused} of {} copies by reuse",
+            own.len()
+        );
+        assert!(reused > 0);
+        // A kill loses the lines that were on their way to the log.
+        let is_here =
+            |kill: &&Kill| matches!(kill.victim, Victim::Backend(victim) if victim == number);
+        if let Some(kill) = kills.iter().rfind(is_here) {
+            let earlier = attempts.iter().filter(|attempt| attempt.at < kill.ended);
+            let earlier = BTreeSet::from_iter(earlier.map(|attempt| attempt.mail));
+            own.retain(|copy| !earlier.contains(&copy.mail));
+        }
+        wait_until("the backend's log has each copy", PATIENCE, || {
+            let log = backend.log_text();
+            let logged = BTreeSet::from_iter(log.lines().filter_map(logged_delivery));
+            own.iter()
+                .all(|copy| logged.contains(&(copy.user.as_str(), copy.session.as_str())))
+        });
+    }
+}
+
+/// The user and the transaction of a line like `lmtp(USER)<PID><SESSION:R2>: … saved mail to INBOX`.
+fn logged_delivery(line: &str) -> Option<(&str, &str)> {
+    let (prefix, _) = line.split_once("saved mail")?;
+    let (user, rest) = prefix.split_once("lmtp(")?.1.split_once(')')?;
+    let (session, _) = rest.split_once("><")?.1.split_once('>')?;
+    Some((user, session.split(":R").next()?))
 }
 
 /// Returns how many copies are too many. Panics unless a kill explains each.

@@ -49,7 +49,10 @@ fn start_mta(tier: &Tier<Dovecot, Line>, number: usize) -> PostfixInstance {
     let [first, second] = [number, 1 - number].map(|it| tier.proxy_ip(it).to_string());
     let lines = block("docs/guides/delivery.md", "postfix", "virtual_transport");
     let lines = lines.replace("10.1.0.2", &first);
-    let settings = lines.replace("10.1.0.3", &second) + IMPATIENT;
+    // The name stands in its Received header, and so tells which address the later headers must have.
+    let own = mta_address(&tier.site, number).ip();
+    let identity = format!("lmtp_bind_address = {own}\nmail_name = mta-{own}\n");
+    let settings = lines.replace("10.1.0.3", &second) + IMPATIENT + &identity;
     let servers = [(mta_address(&tier.site, number), "")];
     PostfixInstance::start(&tier.site, &format!("mta{number}"), &settings, &servers)
 }

@@ -1,0 +1,149 @@
+//! Connections to backends that serve several deliveries. One may expire on a busy machine, so tests deliver until one
+//! is reused.
+
+use std::io::{Read, Write};
+use std::os::unix::net::UnixStream;
+
+use nix::sys::signal::Signal;
+
+use crate::process::rig::lmtp_backend::{
+    Fault, LmtpBackend, connect, deliver, hang, lmtp_tier, wait_metric,
+};
+use crate::process::rig::stage::{give, metric};
+use homing_kit::standalone::client::Client;
+use homing_kit::standalone::{SOON, wait_until};
+use homing_kit::tier::Tier;
+
+const REUSES: &str = "homing_lmtp_backend_reuses_total";
+const REPLACEMENTS: &str = "homing_lmtp_backend_replacements_total";
+const IDLE: &str = "homing_lmtp_backend_idle_connections";
+
+fn count(tier: &Tier<LmtpBackend>, name: &str) -> u64 {
+    metric(&tier.proxies[0].site, name) as u64
+}
+
+/// Delivers a mail, which must be saved once.
+#[track_caller]
+fn deliver_once(tier: &Tier<LmtpBackend>, client: &mut Client) {
+    let copies = || {
+        tier.backends
+            .iter()
+            .flat_map(|backend| backend.saved("ann"))
+            .count()
+    };
+    let before = copies();
+    let answer = deliver(client, "ann", b"hello\r\n");
+    assert!(answer.starts_with("250 "), "{answer}");
+    assert_eq!(copies(), before + 1);
+}
+
+/// Delivers mails until a counter rises. Returns its new value.
+fn deliver_until(tier: &Tier<LmtpBackend>, client: &mut Client, counter: &str) -> u64 {
+    let before = count(tier, counter);
+    wait_until(counter, || {
+        deliver_once(tier, client);
+        count(tier, counter) > before
+    });
+    count(tier, counter)
+}
+
+#[test]
+fn a_reused_connection_that_fails_is_replaced_only_before_the_message() {
+    let tier = lmtp_tier(1)
+        .set("lmtp_backend_max_connections", "1")
+        .start();
+    let backend = &tier.backends[0];
+    let mut client = connect(&tier);
+    for (command, response) in [
+        ("XCLIENT", None),
+        ("XCLIENT", Some("421 4.3.2 Shutting down\r\n")),
+        ("XCLIENT", Some("550 5.7.14 Not trusted\r\n")),
+        ("MAIL", Some("554 5.7.0 Too many messages\r\n")),
+        ("RCPT", None),
+        ("RCPT", Some("451 4.3.0 Internal error\r\n")),
+        ("", Some("")),
+    ] {
+        backend.set(Fault::WhenReused { command, response });
+        deliver_until(&tier, &mut client, REPLACEMENTS);
+    }
+    wait_until("a reused connection is lost behind the message", || {
+        backend.set(Fault::None);
+        let reuses = deliver_until(&tier, &mut client, REUSES);
+        let copies = backend.saved("ann").len();
+        backend.set(Fault::ClosesAfterData);
+        assert!(deliver(&mut client, "ann", b"hello\r\n").starts_with("451 "));
+        assert_eq!(backend.saved("ann").len(), copies + 1);
+        count(&tier, REUSES) > reuses
+    });
+}
+
+#[test]
+fn a_backend_without_xclient_and_chunking_has_its_connection_reused_until_it_expires() {
+    let tier = lmtp_tier(2).start();
+    give(&tier.proxies[0], &["down", &tier.backend(0)]);
+    deliver_until(&tier, &mut connect(&tier), REUSES);
+    wait_metric(&tier.proxies[0].site, IDLE, 0);
+    wait_until("the backend gets QUIT", || {
+        tier.backends[1].has_quit_after_mail()
+    });
+}
+
+#[test]
+fn a_client_without_a_port_gets_its_own_connection_and_the_idle_one_yields() {
+    let tier = lmtp_tier(1)
+        .set("lmtp_backend_max_connections", "1")
+        .configure(|site, _| site.listen_unix("lmtp", "lmtp"))
+        .start();
+    let reuses = deliver_until(&tier, &mut connect(&tier), REUSES);
+    let mut socket = UnixStream::connect(tier.proxies[0].site.path("lmtp")).unwrap();
+    socket.set_read_timeout(Some(SOON)).unwrap();
+    socket
+        .write_all(b"LHLO mta\r\nMAIL FROM:<>\r\nRCPT TO:<eve>\r\nBDAT 1 LAST\r\nxQUIT\r\n")
+        .unwrap();
+    let mut answers = String::new();
+    socket.read_to_string(&mut answers).unwrap();
+    assert!(answers.contains("\r\n250 2.0.0 <eve> "), "{answers}");
+    let _hanging = hang(&tier, "ann");
+    assert_eq!(count(&tier, REUSES), reuses);
+    assert_eq!(count(&tier, IDLE), 0);
+}
+
+#[test]
+fn a_backend_that_gets_no_new_users_keeps_no_connection() {
+    let tier = lmtp_tier(1).start();
+    let mut client = connect(&tier);
+    deliver_until(&tier, &mut client, REUSES);
+    give(&tier.proxies[0], &["update", &tier.backend(0), "0"]);
+    wait_until("no connection is kept", || {
+        deliver_once(&tier, &mut client);
+        count(&tier, IDLE) == 0
+    });
+    assert_no_reuse(&tier, &mut client);
+}
+
+#[test]
+fn the_setting_turns_reuse_off() {
+    let mut tier = lmtp_tier(1)
+        .set("lmtp_backend_idle_connections", "1")
+        .start();
+    deliver_until(&tier, &mut connect(&tier), REUSES);
+    let proxy = &mut tier.proxies[0];
+    proxy.site.change("lmtp_backend_idle_connections", "0");
+    proxy.site.write();
+    proxy.signal(Signal::SIGHUP);
+    proxy.wait_said("reload: done");
+    let mut client = connect(&tier);
+    wait_until("a client has the new setting", || {
+        client = connect(&tier);
+        deliver_once(&tier, &mut client);
+        count(&tier, IDLE) == 0
+    });
+    assert_no_reuse(&tier, &mut client);
+}
+
+fn assert_no_reuse(tier: &Tier<LmtpBackend>, client: &mut Client) {
+    let reuses = count(tier, REUSES);
+    deliver_once(tier, client);
+    deliver_once(tier, client);
+    assert_eq!(count(tier, REUSES), reuses);
+}
