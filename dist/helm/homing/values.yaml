@@ -140,6 +140,7 @@ hooks:
   checkUpgrades: true
   # For that pod and the one of `helm test`, such as to keep out a sidecar that never ends.
   podAnnotations: {}
+  podLabels: {}
 
 shutdown:
   # Seconds for which a pod that is being deleted still accepts clients, until load balancers have dropped it.

@@ -27,7 +27,7 @@ OTHER_VALUES = {
     },
     "serviceAccount": {"create": True, "annotations": {"a": "b"}, "automount": True},
     "fenceCommand": {"script": "#!/bin/sh\nexit 1\n", "secretName": "ipmi"},
-    "hooks": {"podAnnotations": {"a": "b"}},
+    "hooks": {"podAnnotations": {"a": "b"}, "podLabels": {"a": "hook"}},
     "commonLabels": {"team": "mail", "a": "common", "app.kubernetes.io/name": "ignored"},
     "dnsPolicy": "ClusterFirst",
     "dnsConfig": {"options": [{"name": "ndots", "value": "2"}]},
@@ -68,6 +68,7 @@ REJECTED = {
     "serviceMonitor.enabled=true": "http.from is empty",
     "settings.director_servers=10.1.0.2": "director_servers",
     "service.nodePorts.smtp=30025": "smtp",
+    "service.nodePorts.pop3=30110": "a protocol that is off",
     "service.type=ClusterIP,service.nodePorts.imap=30143": "has no node ports",
     "service.type=NodePort,service.healthCheckNodePort=30044": "needs service.type LoadBalancer",
     "fenceCommand.script=poweroff": "names no interpreter",
@@ -119,6 +120,8 @@ def check_all_values() -> None:
     rules = [rule for group in objects["PrometheusRule/mail-homing"]["spec"]["groups"] for rule in group["rules"]]
     shipped = (manual.DIST / "prometheus/homing-alerts.yml").read_text()
     expect(len(rules) == shipped.count("- alert:"), "the PrometheusRule lacks alerts")
+    own = configuration(render("-f values.yaml --set settings.backends=10.2.0.11"))
+    expect("srv:" not in own and "backend_auto_add" in own, "settings.backends does not replace the chart's list")
 
 
 def check_usual_values() -> None:
@@ -134,6 +137,7 @@ def check_usual_values() -> None:
     expect(labels.items() >= (selector | {"team": "mail", "a": "b"}).items(), f"the pods have the labels {labels}")
     for hook in ["Pod/mail-front-check", "Pod/mail-front-test"]:
         expect(not objects[hook]["metadata"]["labels"].items() >= selector.items(), f"{hook} counts as a proxy")
+        expect(objects[hook]["metadata"]["labels"]["a"] == "hook", f"{hook} ignores hooks.podLabels")
     pod = proxies["template"]["spec"]
     expect(f"ServiceAccount/{pod['serviceAccountName']}" in objects, "the pods' account is not made")
     expect(pod["dnsConfig"] == OTHER_VALUES["dnsConfig"], "the pods ignore dnsConfig")

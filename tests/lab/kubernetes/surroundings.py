@@ -30,7 +30,6 @@ def start_dovecots(directory: Path) -> None:
     make_directory(directory / "mail", VMAIL_ID)
     make_directory(directory / "dovecot")
     issue_certificate("dovecot-tls", f"DNS:*.dovecot.default.svc.cluster.local,DNS:{SPARE}")
-    shell("kubectl create secret generic backend-ca --from-file=ca.crt")
     settings = (HERE / "dovecot.conf").read_text() + manual.BACKEND_SETTINGS
     shell("kubectl create configmap dovecot --from-file=dovecot.conf=/dev/stdin", settings)
     stateful_set = Template((HERE / "dovecot.yaml").read_text()).safe_substitute(DIRECTORY=directory)

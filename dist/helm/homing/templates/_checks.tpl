@@ -21,6 +21,11 @@
 {{- if and (eq .Values.service.type "ClusterIP") .Values.service.nodePorts -}}
 {{- fail "a ClusterIP Service has no node ports: set service.type to NodePort or LoadBalancer" -}}
 {{- end -}}
+{{- range $name, $_ := .Values.service.nodePorts -}}
+{{- if not (hasKey (include "homing.publicPorts" $ | fromYaml) $name) -}}
+{{- fail (printf "service.nodePorts.%s is for a protocol that is off: enable it in protocols" $name) -}}
+{{- end -}}
+{{- end -}}
 {{- $isChecked := and (eq .Values.service.type "LoadBalancer") (eq .Values.service.externalTrafficPolicy "Local") -}}
 {{- if and .Values.service.healthCheckNodePort (not $isChecked) -}}
 {{- fail "service.healthCheckNodePort needs service.type LoadBalancer and service.externalTrafficPolicy Local" -}}

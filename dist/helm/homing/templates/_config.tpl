@@ -57,7 +57,8 @@ ssl = true
   "http_tls_key" "/etc/homing/http/tls.key"
 -}}
 {{- /* The targets of SRV records join without this setting, which the image 1.0.0 rejects. */ -}}
-{{- if and $backends.servers (not (regexMatch "^v?1[.]0[.]0" .Values.image.tag)) -}}
+{{- $listed := or $backends.servers (.Values.settings).backends (.Values.settings).director_mail_servers -}}
+{{- if and $listed (not (regexMatch "^v?1[.]0[.]0" .Values.image.tag)) -}}
 {{- $_ := set $settings "backend_auto_add" true -}}
 {{- end -}}
 {{- if .Values.tls.secretName -}}
@@ -79,6 +80,9 @@ ssl = true
 {{- end -}}
 {{- if (.Values.fenceCommand).script -}}
 {{- $_ := set $settings "health_fence_command" "/etc/homing/fence-command" -}}
+{{- end -}}
+{{- if (.Values.settings).backends -}}
+{{- $_ := unset $settings "director_mail_servers" -}}
 {{- end -}}
 {{- range $name, $value := .Values.settings -}}
 {{- $_ := set $settings $name $value -}}

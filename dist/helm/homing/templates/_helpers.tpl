@@ -37,7 +37,8 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 
 {{/* The labels of a hook's pod. Under the proxies' name it would get clients, and count for the disruption budget. */}}
 {{- define "homing.hookLabels" -}}
-{{ include "homing.labelsWith" (list . (dict "app.kubernetes.io/name" (printf "%s-hook" (include "homing.name" .)))) }}
+{{- $name := dict "app.kubernetes.io/name" (printf "%s-hook" (include "homing.name" .)) -}}
+{{ include "homing.labelsWith" (list . (merge $name ((.Values.hooks).podLabels | default dict))) }}
 {{- end -}}
 
 {{/* The proxies' ServiceAccount. Empty: the default of the namespace. */}}
