@@ -5,6 +5,7 @@ use std::fs;
 use homing_kit::authority::Pem;
 use homing_kit::e2e::{Dovecot, PATIENCE, PostfixInstance, Site, wait_until};
 use homing_kit::manual::block;
+use homing_kit::standalone::Homing;
 use rcgen::{CertifiedKey, generate_simple_self_signed};
 
 use super::rig::{add_addresses, check_logins, start_dovecot, start_homing, wait_for_logins};
@@ -15,12 +16,13 @@ const USERS: [&str; 2] = ["ann@example.org", "bob@example.net"];
 const HOSTS: [u8; 2] = [11, 12];
 
 /// Answers the export's queries from ISPConfig's table. Eve has taken Bob's address as her login name.
+/// Di's server is no backend.
 const MYSQL: &str = r#"#!/usr/bin/python3
 import sqlite3, sys
 database = sqlite3.connect(":memory:")
 database.executescript("""CREATE TABLE mail_user (email, login, server_id);
 INSERT INTO mail_user VALUES ('ann@example.org', 'ann@example.org', 1), ('bob@example.net', 'web2-bob', 2),
-    ('eve@example.org', 'bob@example.net', 1), ('cy@example.org', '', 1)""")
+    ('eve@example.org', 'bob@example.net', 1), ('cy@example.org', '', 1), ('di@example.com', 'di', 3)""")
 for row in database.execute(sys.argv[-1]):
     print(*row, sep="\t")
 "#;
@@ -94,6 +96,20 @@ impl Servers {
     }
 }
 
+/// Starts Homing with an address for each listener. On one machine the default would take the servers' ports.
+fn start_at_one_port_each(mut settings: String) -> Homing {
+    for (kind, port) in [
+        ("imap", 993),
+        ("pop3", 995),
+        ("submission", 587),
+        ("managesieve", 4190),
+    ] {
+        let line = format!("type = \"{kind}\"\n");
+        settings = settings.replace(&line, &format!("{line}address = \"*:{port}\"\n"));
+    }
+    start_homing(&settings)
+}
+
 #[test]
 fn each_domain_reaches_its_mailcow() {
     if !machine::enter() {
@@ -107,7 +123,7 @@ fn each_domain_reaches_its_mailcow() {
         "/etc/homing/users",
         &block("docs/stacks/mailcow.md", "user-map", "cow1"),
     );
-    let homing = start_homing(&block("docs/stacks/mailcow.md", "toml", "backends"));
+    let homing = start_at_one_port_each(block("docs/stacks/mailcow.md", "toml", "backends"));
     let commands = block("docs/stacks/mailcow.md", "bash", "--login");
     check_logins(&homing, &commands, &servers.site.password, 4);
     servers.wait_for_client_addresses(&["imap", "pop3", "managesieve"]);
@@ -129,7 +145,7 @@ fn an_address_and_a_login_name_reach_their_ispconfig_servers() {
     machine::shell(&format!(
         "chmod 700 /usr/local/sbin/mysql\nPATH=/usr/local/sbin:$PATH\n{export}"
     ));
-    let homing = start_homing(&block("docs/stacks/ispconfig.md", "toml", "backends"));
+    let homing = start_at_one_port_each(block("docs/stacks/ispconfig.md", "toml", "backends"));
     let commands = block("docs/stacks/ispconfig.md", "bash", "--login");
     check_logins(&homing, &commands, &servers.site.password, 3);
     servers.wait_for_client_addresses(&["imap", "pop3"]);
