@@ -25,6 +25,8 @@ use homing_settings::{Certificate, Config};
 
 /// How often dates are compared with the clock, and keys that have failed are reported.
 const PAUSE: Duration = Duration::from_secs(1);
+/// A scanner that is silent for this number of pauses hangs. A complete search over NFS may take minutes.
+const MAX_SILENT_PAUSES: u64 = 600;
 
 /// The certificates of the settings, with the way by which their changes come.
 pub struct CertificateLoader {
@@ -138,8 +140,16 @@ impl CertificateLoader {
     }
 
     fn follow(mut self, files: &Receiver<OwnedFd>, proxy: &MailProxy) {
+        let mut silent_pauses = 0;
         loop {
             let has_news = self.feed.as_mut().is_some_and(|feed| feed.has_news(PAUSE));
+            silent_pauses = if has_news { 0 } else { silent_pauses + 1 };
+            if self.has_scanner() && silent_pauses >= MAX_SILENT_PAUSES {
+                silent_pauses = 0;
+                tracing::error!(
+                    "renewed certificates are not noticed: the file system of ssl_server_cert_file does not respond"
+                );
+            }
             match files.recv_timeout(if self.has_scanner() {
                 Duration::ZERO
             } else {

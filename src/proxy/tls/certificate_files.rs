@@ -21,7 +21,7 @@ use homing_wire::wiping::wipe_all;
 
 /// Most certificates that a pattern may find. The new process of an upgrade must load them within a minute.
 pub(super) const MAX_FOUND: usize = 250_000;
-/// So many certificates cost too little to economise: all keys are loaded, all files polled, and the log names each.
+/// Up to this number of certificates, all keys are loaded, all files polled, and the log names each.
 pub(super) const FEW: usize = 256;
 
 /// What is wrong with a pattern as a whole.
@@ -250,7 +250,11 @@ pub fn marks(pairs: &[Certificate]) -> Vec<Mark> {
 
 fn read_pair(pair: &Certificate, found: bool) -> Result<(Vec<u8>, Vec<u8>), Unreadable> {
     // A FIFO in one customer's folder must not hold up the others.
-    let flags = if found { libc::O_NONBLOCK } else { 0 };
+    let flags = if found {
+        libc::O_NONBLOCK | libc::O_NOCTTY
+    } else {
+        0
+    };
     let read = |file: &Path| {
         let opened = File::options().read(true).custom_flags(flags).open(file);
         let bytes = opened

@@ -20,7 +20,7 @@ use crate::tls::certificate_set::{
 };
 use crate::tls::default_certificate::Defaults;
 use crate::tls::keys::{Key, KeyStore};
-use crate::tls::scanner::{Change, Feed};
+use crate::tls::scanner::{Change, Feed, Stamp};
 use crate::tls::status::TlsStatus;
 use crate::tls::watch::Reporter;
 
@@ -39,6 +39,8 @@ pub struct Certificates {
     digests: ahash::RandomState,
     /// Files that are gone. Their certificates stay while there is no other.
     gone: BTreeSet<Place>,
+    /// Files whose key has failed at its first use, until the scanner is told.
+    rejected: BTreeSet<Stamp>,
     round: Round,
     status: Arc<CertificateStatus>,
 }
@@ -75,6 +77,7 @@ impl Certificates {
             keys: None,
             digests: ahash::RandomState::with_seed(random::seed() as usize),
             gone: BTreeSet::new(),
+            rejected: BTreeSet::new(),
             round: Round::default(),
             status: Arc::default(),
         }
@@ -90,6 +93,9 @@ impl Certificates {
     /// # Errors
     /// The scanner has ended. With [`io::ErrorKind::TimedOut`] it hangs, and the next call goes on with the round.
     pub fn receive(&mut self, feed: &mut Feed) -> io::Result<()> {
+        for stamp in take(&mut self.rejected) {
+            feed.reject(stamp);
+        }
         while let Some(change) = feed.next_change()? {
             match change {
                 Change::Read {
@@ -97,7 +103,7 @@ impl Certificates {
                     stamp,
                     content,
                 } => {
-                    if !self.update(source, &content) {
+                    if !self.update(source, stamp, &content) {
                         feed.reject(stamp);
                     }
                 }
@@ -119,12 +125,12 @@ impl Certificates {
         self.round.has_changes = true;
         for (index, content) in contents.iter().enumerate() {
             let source = self.pairs.iter().position(|pair| content.is_of(pair));
-            self.update(source.unwrap_or(index), content);
+            self.update(source.unwrap_or(index), Stamp::default(), content);
         }
     }
 
     /// Returns whether the files are usable.
-    fn update(&mut self, source: usize, content: &Content) -> bool {
+    fn update(&mut self, source: usize, stamp: Stamp, content: &Content) -> bool {
         let place = Place {
             source,
             file: content.pair.cert.as_path().into(),
@@ -134,7 +140,7 @@ impl Certificates {
         if self.set.read().has_digest(&place, digest) {
             return self.set.read().error_at(&place).is_none();
         }
-        let read = self.parse(&place, content);
+        let read = self.parse(&place, stamp, content);
         let is_usable = read.is_ok();
         self.round.note(&place, is_usable);
         self.set.write().update(place, digest, read, clock::wall());
@@ -145,6 +151,7 @@ impl Certificates {
     fn parse(
         &mut self,
         place: &Place,
+        stamp: Stamp,
         content: &Content,
     ) -> Result<ServerCertificate, CertificateFileError> {
         let old = self.set.read().at(place).next().cloned();
@@ -171,19 +178,20 @@ impl Certificates {
         Ok(self
             .round
             .judge
-            .certificate(place, outline, keys.store(cert, key)))
+            .certificate(place, outline, keys.store(cert, key, stamp)))
     }
 
     /// Removes what is gone, and chooses the default. Part of [`Certificates::conclude`], without its log.
     pub fn settle(&mut self) {
-        if self
-            .set
-            .read()
-            .iter()
-            .any(|one| !self.gone.contains(&one.place))
-        {
-            for place in take(&mut self.gone) {
-                self.set.write().remove(&place);
+        // Many files that vanish together, and leave none of their pattern, are more likely unmounted than deleted.
+        let are_many = self.gone.len() > FEW;
+        for source in BTreeSet::from_iter(self.gone.iter().map(|place| place.source)) {
+            let remains =
+                |place: &Place| (!are_many || place.source == source) && !self.gone.contains(place);
+            if self.set.read().iter().any(|one| remains(&one.place)) {
+                for place in self.gone.extract_if(.., |place| place.source == source) {
+                    self.set.write().remove(&place);
+                }
             }
         }
         let preferred = self
@@ -198,11 +206,9 @@ impl Certificates {
     /// Ends a round: logs its changes, and makes the status. Does nothing unless a file has changed, a key has failed or
     /// a date has passed.
     pub fn conclude(&mut self) {
-        if self
-            .keys
-            .as_ref()
-            .is_some_and(|keys| keys.take_new_failure())
-        {
+        let failures = Vec::from_iter(self.keys.iter().flat_map(|keys| keys.take_failures()));
+        if !failures.is_empty() {
+            self.rejected.extend(failures);
             self.reject_failed_keys();
         }
         let now = clock::wall();

@@ -1,4 +1,4 @@
-//! A hoster's certificates: so many that keys are loaded at their first use, and files are watched by inotify.
+//! A hoster's certificates, whose keys are loaded at their first use, and whose files are watched by inotify.
 
 use std::fs;
 use std::net::SocketAddr;

@@ -24,6 +24,8 @@ use crate::tls::certificate_files::CertificateFileError;
 
 /// Certificates of each type of key that stand by for clients without a known server name.
 const FALLBACKS_OF_KIND: usize = 8;
+/// Most certificates of one name that a handshake considers. Each customer may have a copy of one wildcard.
+const MAX_CANDIDATES: usize = 256;
 
 /// Formats a time as `2027-01-31 12:00 UTC`.
 pub(crate) fn date(time: Wall) -> String {
@@ -241,7 +243,7 @@ impl CertificateSet {
         let names = [server, domain].into_iter().filter(|name| !name.is_empty());
         names
             .filter_map(|name| self.by_name.get(&self.hash(name)))
-            .flatten()
+            .flat_map(|list| list.iter().take(MAX_CANDIDATES))
     }
 
     /// The one for a client that asks for `server` and understands what `can_sign` says.

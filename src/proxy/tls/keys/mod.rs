@@ -16,21 +16,22 @@ use std::io;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::{AcqRel, Relaxed, Release};
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock, Weak};
 
-use homing_mail::penalty::network;
 use homing_os::metrics::Counter;
 use homing_os::threads::{self, Cpus};
 use homing_os::wiping_allocator::wipe_freed_memory;
 use homing_tls::chain::{Chain, ChainError};
 use homing_user_table::homes::Wake;
+use ipnet::Ipv6Net;
 use parking_lot::{Condvar, Mutex};
 use rustls::sign::CertifiedKey;
 
 use self::cache::Cache;
 use self::queue::FairQueue;
 use self::spool::{Record, Spool};
+use crate::tls::scanner::Stamp;
 
 /// Most threads that load keys. They get half of the CPUs, so that sessions keep the rest.
 const MAX_THREADS: usize = 8;
@@ -96,10 +97,19 @@ pub(crate) fn take_missing() -> Option<Arc<StoredKey>> {
     MISSING.take()
 }
 
+/// The addresses that one party can have: with IPv6 a whole /48.
+fn network(client: IpAddr) -> IpAddr {
+    match client.to_canonical() {
+        IpAddr::V6(address) => Ipv6Net::new_assert(address, 48).network().into(),
+        address => address,
+    }
+}
+
 /// A key in the spool.
 pub(crate) struct StoredKey {
     store: Arc<KeyStore>,
     record: Record,
+    stamp: Stamp,
     /// The cache and the waiting handshakes own the loaded key.
     loaded: Mutex<Weak<CertifiedKey>>,
     was_used: AtomicBool,
@@ -161,7 +171,7 @@ pub(super) struct KeyStore {
     queue: Mutex<FairQueue<Weak<KeyRequest>>>,
     has_work: Condvar,
     cache: Mutex<Cache<(Arc<StoredKey>, Arc<CertifiedKey>)>>,
-    has_new_failure: AtomicBool,
+    failures: Mutex<Vec<Stamp>>,
 }
 
 impl KeyStore {
@@ -172,7 +182,7 @@ impl KeyStore {
             queue: Mutex::new(FairQueue::new()),
             has_work: Condvar::new(),
             cache: Mutex::new(Cache::new()),
-            has_new_failure: AtomicBool::new(false),
+            failures: Mutex::default(),
         });
         for _ in 0..(threads::usable() / 2).clamp(1, MAX_THREADS) {
             let store = Arc::clone(&store);
@@ -182,19 +192,20 @@ impl KeyStore {
     }
 
     /// Copies the contents of both files, so that no later change of them takes the key away.
-    pub fn store(self: &Arc<Self>, cert: &[u8], key: &[u8]) -> Key {
+    pub fn store(self: &Arc<Self>, cert: &[u8], key: &[u8], stamp: Stamp) -> Key {
         Key::Stored(Arc::new(StoredKey {
             store: Arc::clone(self),
             record: self.spool.write(cert, key),
+            stamp,
             loaded: Mutex::default(),
             was_used: AtomicBool::new(false),
             failure: OnceLock::new(),
         }))
     }
 
-    /// Whether a key has got a [`Key::failure`] since the last call.
-    pub fn take_new_failure(&self) -> bool {
-        self.has_new_failure.swap(false, AcqRel)
+    /// The files whose key has got a [`Key::failure`] since the last call.
+    pub fn take_failures(&self) -> Vec<Stamp> {
+        std::mem::take(&mut self.failures.lock())
     }
 
     fn work(&self) {
@@ -232,7 +243,7 @@ impl KeyStore {
             }
             Err(error) => {
                 stored.failure.get_or_init(|| Box::new(error));
-                self.has_new_failure.store(true, Release);
+                self.failures.lock().push(stored.stamp);
                 None
             }
         }

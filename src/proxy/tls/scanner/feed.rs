@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io::{self, ErrorKind, Read, Write};
-use std::mem::take;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -168,7 +167,6 @@ fn read_frame(mut socket: impl Read) -> io::Result<(Head, Files)> {
 pub(super) struct FeedWriter {
     socket: UnixStream,
     unsent: Secret,
-    is_in_round: bool,
 }
 
 impl FeedWriter {
@@ -176,7 +174,6 @@ impl FeedWriter {
         let mut writer = FeedWriter {
             socket,
             unsent: Secret::default(),
-            is_in_round: false,
         };
         writer.send(&Head::Sources(pairs.to_vec()), &[], &[])?;
         writer.flush()?;
@@ -213,17 +210,13 @@ impl FeedWriter {
         )
     }
 
-    /// Sends nothing if the round has had no change.
+    /// Also for a round without a change, which shows that the scanner does not hang.
     pub fn end_round(&mut self) -> io::Result<()> {
-        if take(&mut self.is_in_round) {
-            append_frame(&mut self.unsent, &Head::EndOfRound, &[], &[]);
-            self.flush()?;
-        }
-        Ok(())
+        self.send(&Head::EndOfRound, &[], &[])?;
+        self.flush()
     }
 
     fn send(&mut self, head: &Head, cert: &[u8], key: &[u8]) -> io::Result<()> {
-        self.is_in_round = true;
         append_frame(&mut self.unsent, head, cert, key);
         if self.unsent.len() >= WRITE_SIZE {
             self.flush()?;

@@ -20,9 +20,9 @@ use homing_os::clock;
 use homing_os::wiping_allocator::release_free_memory;
 use homing_settings::Certificate;
 
-pub(super) use self::feed::Change;
 pub use self::feed::Feed;
 use self::feed::FeedWriter;
+pub(super) use self::feed::{Change, Stamp};
 use self::source::Source;
 
 /// The time between two searches for changes.

@@ -112,6 +112,13 @@ impl Notifier {
                 let Some(path) = self.paths.get(&event.wd) else {
                     continue;
                 };
+                // rsync sets the times of folders, which changes no file in them.
+                if event
+                    .mask
+                    .contains(AddWatchFlags::IN_ATTRIB | AddWatchFlags::IN_ISDIR)
+                {
+                    continue;
+                }
                 // Kubernetes changes all files of a folder by replacing the link `..data`.
                 let name = event.name.filter(|name| name != "..data");
                 changed.insert(name.map_or_else(|| path.to_path_buf(), |name| path.join(name)));

@@ -41,6 +41,8 @@ struct Known {
     is_polled: bool,
     /// The pair is unusable, so its key is polled too. A good pair's key changes only with its certificate.
     is_rejected: bool,
+    /// A file could not be read. That may pass without a change, so each poll tries again.
+    is_unread: bool,
     /// The search that is under way has found the pair.
     is_found: bool,
 }
@@ -159,7 +161,8 @@ impl Source {
                 .is_some_and(|pair| stamp_of(&pair.key) != known.key)
         };
         let pairs = self.known.iter().filter(|(cert, known)| {
-            (known.is_polled && stamp_of(cert) != known.cert)
+            known.is_unread
+                || (known.is_polled && stamp_of(cert) != known.cert)
                 || (known.is_rejected && has_other_key(cert, known))
         });
         let folders = self
@@ -234,8 +237,15 @@ impl Source {
             return Ok(());
         }
         let cert = cert.unwrap_or_else(|| pair.cert.as_path().into());
-        if let Some(target) = before.as_ref().and_then(|known| known.target) {
-            self.notifier.unwatch(target);
+        let is_link = about.as_ref().is_some_and(Metadata::is_symlink);
+        if is_link {
+            about = fs::metadata(&cert).ok();
+        }
+        let cert_stamp = about.as_ref().map_or(UNKNOWN, stamp);
+        let mut target = before.as_ref().and_then(|known| known.target);
+        let before = before.filter(|known| known.cert == cert_stamp);
+        if let Some(outdated) = target.take_if(|_| before.is_none()) {
+            self.notifier.unwatch(outdated);
         }
         let mut is_polled = match self.own_folder(&cert) {
             Some(folder) => self.polled_folders.remove(folder).is_some(),
@@ -243,36 +253,31 @@ impl Source {
                 .parent()
                 .is_some_and(|folder| self.polled_folders.contains_key(folder)),
         };
-        let mut target = None;
+        is_polled = is_polled || (is_link && leads_through_link(&cert));
         // The folder hears nothing if a linked file is written under its other name.
-        if about
-            .as_ref()
-            .is_some_and(|file| file.is_symlink() || file.nlink() > 1)
-        {
-            if !is_polled {
-                target = self.notifier.watch(&cert);
-            }
+        if !is_polled && (is_link || about.as_ref().is_some_and(|file| file.nlink() > 1)) {
+            target = target.or_else(|| self.notifier.watch(&cert));
             is_polled = target.is_none();
-            about = fs::metadata(&cert).ok();
         }
         is_polled |= !about
             .as_ref()
             .is_some_and(|file| self.notifier.sees_device(file.dev(), &cert));
         let mut known = Known {
-            cert: about.as_ref().map_or(UNKNOWN, stamp),
+            cert: cert_stamp,
             key: stamp_of(&pair.key),
             target,
             is_polled,
             is_rejected: false,
+            is_unread: false,
             is_found: true,
         };
-        match before.filter(|before| before.cert == known.cert && before.key == known.key) {
+        match before.filter(|before| before.key == known.key && !before.is_unread) {
             Some(unchanged) => known.is_rejected = unchanged.is_rejected,
-            None => feed.send_content(
-                self.index,
-                known.cert,
-                &Content::read(pair, self.pattern.is_some()),
-            )?,
+            None => {
+                let content = Content::read(pair, self.pattern.is_some());
+                known.is_unread = content.files.is_err();
+                feed.send_content(self.index, known.cert, &content)?;
+            }
         }
         self.known.insert(cert, known);
         Ok(())
@@ -280,7 +285,8 @@ impl Source {
 
     /// A fault of the whole pattern is sent as an unreadable file of that name.
     fn report_fault(&mut self, feed: &mut FeedWriter) -> io::Result<()> {
-        let fault = PatternFault::of(self.known.len() + usize::from(self.is_over_limit));
+        let matches = self.known.len() + usize::from(self.is_over_limit);
+        let fault = PatternFault::of(self.root.map_or(0, |_| matches));
         if std::mem::replace(&mut self.reported_fault, fault) == fault {
             return Ok(());
         }
@@ -302,6 +308,13 @@ fn below<'m, T>(
 ) -> impl Iterator<Item = (&'m Rc<Path>, &'m mut T)> {
     map.range_mut::<Path, _>((Included(start), Unbounded))
         .take_while(move |(path, _)| path.starts_with(start))
+}
+
+/// Whether the target of `link` has another link in it, which can be replaced without an event.
+fn leads_through_link(link: &Path) -> bool {
+    let target = fs::read_link(link).unwrap_or_default();
+    let mut parts = target.ancestors().filter(|part| part.file_name().is_some());
+    parts.any(|part| link.with_file_name(part).is_symlink())
 }
 
 fn stamp_of(path: &Path) -> Stamp {
@@ -340,7 +353,10 @@ mod tests {
             let feed = Feed::open(theirs).unwrap();
             let describe = |change| match change {
                 Change::Read { content, .. } => {
-                    let (cert, key) = content.files.clone().unwrap();
+                    let (cert, key) = content
+                        .files
+                        .clone()
+                        .unwrap_or(("no".into(), "file".into()));
                     String::from_utf8([cert, key].join(&b' ')).unwrap()
                 }
                 Change::Gone { .. } => "gone".to_owned(),
@@ -410,8 +426,15 @@ mod tests {
             write("keys/new", "key");
             write("live/new/cert", "new");
             assert_eq!(changes(source, &[], 9), ["new key"]);
+            write("first/6", "first");
+            link("first", "current");
+            link("../../current/6", "live/6/cert");
+            assert_eq!(changes(source, &[], 10), ["first key"]);
+            write("second/6", "second");
+            link("second", "current");
+            assert_eq!(changes(source, &[], 11), ["second key"]);
             fs::rename(at("live"), at("unmounted")).unwrap();
-            assert_eq!(changes(source, &[], 10), [""; 0]);
+            assert_eq!(changes(source, &[], 12), ["no file"]);
         }
     }
 }
