@@ -34,6 +34,8 @@ pub struct CertificateLoader {
     pairs: Vec<Certificate>,
     /// `None`: there is no scanner.
     feed: Option<Feed>,
+    /// The scanner has only the rights of this process, so a late answer of the keeper replaces it.
+    is_direct: bool,
     is_loaded: bool,
 }
 
@@ -45,6 +47,7 @@ impl CertificateLoader {
             certificates: Certificates::new(settings),
             pairs,
             feed: None,
+            is_direct: false,
             is_loaded: false,
         })
     }
@@ -53,18 +56,23 @@ impl CertificateLoader {
         self.is_loaded
     }
 
-    /// Whether changes come unasked.
+    /// Whether the keeper sends changes unasked.
     pub(crate) fn has_scanner(&self) -> bool {
-        self.feed.is_some()
+        self.feed.is_some() && !self.is_direct
     }
 
     /// Loads all certificates without reading the keeper's main socket. Returns whether they are those of the settings:
     /// a keeper may be too old to answer, or may not trust the configuration file.
     ///
     /// # Errors
-    /// The scanner has ended or hangs.
-    pub(crate) fn load_from(&mut self, keeper: BorrowedFd<'_>, scope: Scope) -> io::Result<bool> {
-        if let Some(feed) = scan_certificates(keeper, scope) {
+    /// The keeper has ended, or does not answer within `limit` milliseconds.
+    pub(crate) fn load_from(
+        &mut self,
+        keeper: BorrowedFd<'_>,
+        scope: Scope,
+        limit: u16,
+    ) -> io::Result<bool> {
+        if let Some(feed) = scan_certificates(keeper, scope, limit)? {
             log_unknown(
                 self.pairs
                     .iter()
@@ -73,7 +81,7 @@ impl CertificateLoader {
             let is_current = feed.pairs() == self.pairs;
             return self.load_feed(feed).map(|()| is_current);
         }
-        if let Some(contents) = preview_certificates(keeper) {
+        if let Some(contents) = preview_certificates(keeper, limit)? {
             self.take_contents(&contents);
         }
         Ok(self.is_loaded)
@@ -87,6 +95,7 @@ impl CertificateLoader {
         let (ours, theirs) = UnixStream::pair()?;
         let pairs = self.pairs.clone();
         threads::spawn("scanner", Cpus::All, move || scanner::run(&pairs, theirs))?;
+        self.is_direct = true;
         self.load_feed(Feed::open(ours)?)
     }
 
@@ -116,6 +125,7 @@ impl CertificateLoader {
             );
         }
         self.certificates.replace_all(contents);
+        self.feed = None;
         self.is_loaded = true;
     }
 
@@ -144,13 +154,13 @@ impl CertificateLoader {
         loop {
             let has_news = self.feed.as_mut().is_some_and(|feed| feed.has_news(PAUSE));
             silent_pauses = if has_news { 0 } else { silent_pauses + 1 };
-            if self.has_scanner() && silent_pauses >= MAX_SILENT_PAUSES {
+            if self.feed.is_some() && silent_pauses >= MAX_SILENT_PAUSES {
                 silent_pauses = 0;
                 tracing::error!(
                     "renewed certificates are not noticed: the file system of ssl_server_cert_file does not respond"
                 );
             }
-            match files.recv_timeout(if self.has_scanner() {
+            match files.recv_timeout(if self.feed.is_some() {
                 Duration::ZERO
             } else {
                 PAUSE

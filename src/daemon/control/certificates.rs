@@ -14,6 +14,8 @@ use crate::tasks::sleep;
 
 /// How often an older keeper is asked for news.
 const PAUSE: Duration = Duration::from_secs(5);
+/// How long the keeper may take to answer while clients wait.
+const ANSWER_MS: u16 = 2_000;
 
 /// Control's end of the thread `certificates`, which ends when this is dropped.
 pub(super) struct CertificateThread {
@@ -32,7 +34,7 @@ impl Shared {
             keeper.follow_settings();
             // The oldest programs pass the keeper's socket only with the commit.
             if !loader.is_loaded()
-                && let Err(error) = loader.load_from(keeper.as_fd(), Scope::Current)
+                && let Err(error) = loader.load_from(keeper.as_fd(), Scope::Current, ANSWER_MS)
             {
                 log_failure(&error);
             }

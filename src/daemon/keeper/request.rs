@@ -1,6 +1,7 @@
 //! A process that takes over asks the keeper for its list of listeners, and what its certificates are. They speak over a
 //! socket of their own, since the old process still reads the keeper's main socket.
 
+use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 
@@ -8,8 +9,7 @@ use nix::poll::PollFlags;
 
 use super::messages::{CHANGE, COMMIT, PREVIEW, SCAN, SCAN_NEXT, encode_listeners, receive, send};
 use super::{
-    FILES_MS, Keeper, KeeperError, KeeperEvent, Scope, next_event, read_certificates, round,
-    socket_pair,
+    Keeper, KeeperError, KeeperEvent, Scope, next_event, read_certificates, round, socket_pair,
 };
 use crate::sockets::BindError;
 use homing_os::io::wait;
@@ -26,34 +26,51 @@ const DISCARD_LIMIT: usize = 10_000;
 
 /// Has the keeper report all certificates, and then their changes. Nothing that is in use changes.
 ///
-/// `None`: the keeper does not know the question, or does not answer.
-pub fn scan_certificates(keeper: BorrowedFd<'_>, scope: Scope) -> Option<Feed> {
+/// `None`: the keeper does not know the question.
+///
+/// # Errors
+/// The keeper has ended, or is silent for `limit` milliseconds.
+pub fn scan_certificates(
+    keeper: BorrowedFd<'_>,
+    scope: Scope,
+    limit: u16,
+) -> io::Result<Option<Feed>> {
     let question = match scope {
         Scope::Current => SCAN,
         Scope::Next => SCAN_NEXT,
     };
-    let (ours, theirs) = UnixStream::pair().ok()?;
-    send(keeper, question.as_bytes(), &[theirs.as_fd()]).ok()?;
+    let (ours, theirs) = UnixStream::pair()?;
+    send(keeper, question.as_bytes(), &[theirs.as_fd()])?;
     // A keeper that has no answer closes the last copy, which ends the wait.
     drop(theirs);
-    if wait(&ours, PollFlags::POLLIN, PREPARE_MS) == Ok(false) {
-        return None;
-    }
-    Feed::open(ours).ok()
+    await_answer(ours.as_fd(), limit)?;
+    Ok(Feed::open(ours).ok())
 }
 
 /// What is in the files of certificates that the configuration names now. Nothing that is in use changes. Blocks.
 ///
-/// `None`: the keeper does not know the question, does not trust the configuration file, or does not answer.
-pub fn preview_certificates(keeper: BorrowedFd<'_>) -> Option<Vec<Content>> {
-    let (ours, theirs) = socket_pair().ok()?;
-    send(keeper, PREVIEW.as_bytes(), &[theirs.as_fd()]).ok()?;
-    // A keeper that has no answer closes the last copy, which ends the wait.
+/// `None`: the keeper does not know the question, or does not trust the configuration file.
+///
+/// # Errors
+/// As [`scan_certificates`].
+pub fn preview_certificates(
+    keeper: BorrowedFd<'_>,
+    limit: u16,
+) -> io::Result<Option<Vec<Content>>> {
+    let (ours, theirs) = socket_pair()?;
+    send(keeper, PREVIEW.as_bytes(), &[theirs.as_fd()])?;
     drop(theirs);
-    wait(&ours, PollFlags::POLLIN, FILES_MS).ok()?;
-    match next_event(ours.as_fd()).ok()?? {
-        KeeperEvent::Files(fd) => read_certificates(fd).ok()?,
-        _ => None,
+    await_answer(ours.as_fd(), limit)?;
+    match next_event(ours.as_fd()) {
+        Ok(Some(KeeperEvent::Files(fd))) => read_certificates(fd),
+        _ => Ok(None),
+    }
+}
+
+fn await_answer(socket: BorrowedFd<'_>, limit: u16) -> io::Result<()> {
+    match wait(socket, PollFlags::POLLIN, limit)? {
+        true => Ok(()),
+        false => Err(io::ErrorKind::TimedOut.into()),
     }
 }
 

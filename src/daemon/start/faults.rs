@@ -30,6 +30,9 @@ use homing_proxy::tls::watch::CertificateInUse;
 use homing_settings::mail::{asks_dovecot, serves_mail, serves_only_mail};
 use homing_settings::{Config, FlushUri, Listener};
 
+/// How long the keeper may take to answer a question about certificates. No client waits for that.
+const KEEPER_ANSWER_MS: u16 = 20_000;
+
 /// One fault, in a sentence that names the setting.
 #[derive(Debug)]
 pub struct Fault {
@@ -125,7 +128,15 @@ pub(super) fn load_certificates(
     };
     // The change of user has reset this, and keys are about to come.
     privileges::forbid_dumps();
-    let is_current = loader.load_from(keeper, scope).map_err(|error| {
+    let loaded = if homing_os::io::has_hung_up(keeper) {
+        tracing::warn!(
+            "the keeper process has ended, so certificates that only root may read need a restart"
+        );
+        loader.load_directly().map(|()| true)
+    } else {
+        loader.load_from(keeper, scope, KEEPER_ANSWER_MS)
+    };
+    let is_current = loaded.map_err(|error| {
         Refused::environment(format!(
             "ssl_server_cert_file: the keeper process cannot read the files: {error}"
         ))

@@ -6,7 +6,6 @@ use std::mem::take;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use homing_core::availability::CertificateDefect;
 use homing_os::store::{FileKind, Store};
 use homing_os::{clock, random};
 use homing_settings::{Certificate, Config};
@@ -233,9 +232,7 @@ impl Certificates {
             tracing::info!("certificates for mail clients: {}", status.count);
         }
         for warning in status.warnings.difference(&self.status.warnings) {
-            if !matches!(warning.defect, CertificateDefect::Unusable { .. }) {
-                tracing::warn!("{warning}");
-            }
+            tracing::warn!("{warning}");
         }
         self.status = Arc::new(status);
     }

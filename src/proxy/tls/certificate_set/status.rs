@@ -10,6 +10,7 @@ use homing_tls::expiry::{Expiry, MAX_NAMES};
 
 use super::site_names::site_names;
 use super::{CertificateSet, Entry, ServerCertificate, best, date};
+use crate::tls::certificate_files::FEW;
 use crate::tls::watch::{CertificateInUse, Impact, Purpose};
 
 /// Most certificates that the status lists, beside the site's own. A report to the tier has room for fewer.
@@ -91,9 +92,11 @@ impl CertificateSet {
                 .clone()
                 .flat_map(|entry| self.warnings_of(entry, now)),
         );
+        // If a pattern with many files has chosen the default, that is some customer's.
+        let is_site_known = self.preferred.is_none() || self.files.len() <= FEW;
         let unusable_renewal = own_entries
             .filter_map(|entry| entry.unusable_renewal(now))
-            .next();
+            .find(|(old, _)| is_site_known && self.is_served(old, now));
 
         let mut listed = Vec::from_iter(self.iter().map(|one| (one.expires, one)));
         let count = listed.len();
