@@ -1,8 +1,7 @@
 //! One connection to a backend, for one transaction.
 //!
-//! A reused connection gets XCLIENT, LHLO, MAIL and RCPT in one write. It is on trial until it has accepted or
-//! permanently rejected a recipient: after any other result a new connection takes its place, and the client sees only
-//! that one's answers.
+//! A reused connection gets XCLIENT, LHLO, MAIL and RCPT in one write. It is on trial until it has decided about a
+//! recipient. If it fails before that, a new connection takes its place, and the client sees only that one's answers.
 
 use std::collections::VecDeque;
 use std::mem::take;
@@ -17,7 +16,7 @@ use super::{BackendTimeout, Policy, SYNTAX};
 use crate::backend_dialogue::{BackendDialogue, Purpose, Step};
 use crate::log::Level;
 use crate::origin::Origin;
-use crate::routed::{Action, Context, HoldId, Peer, Target, UpstreamId};
+use crate::routed::{Action, Context, FailureSource, HoldId, Peer, Target, UpstreamId};
 use crate::submission::Reply;
 use crate::submission::back::{address_field, xclient, xclient_fields, xtext};
 use crate::text::{clean, shown};
@@ -26,7 +25,7 @@ use crate::text::{clean, shown};
 const MAX_KEPT_TEXT: usize = 2 * MAX_LINE;
 /// How long a backend that has the message is heard out behind its timeout. It outlasts the failover of an NFS server.
 const MAX_OVERDUE: Duration = Duration::from_mins(10);
-/// How long a reused connection may take up to its answer to MAIL. A needless replacement costs only a connection.
+/// How long a reused connection may take for its first answer. A needless replacement costs only a connection.
 const TRIAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A RCPT for a backend.
@@ -47,6 +46,11 @@ enum Stage {
     Xclient(usize),
     /// A reused connection owes the answers to this many XCLIENT, and then that to LHLO. MAIL is sent too.
     Resuming(usize),
+    /// A reused connection without XCLIENT owes the answer to LHLO. Like XCLIENT's 220, its list shows that no surplus
+    /// 250 of the last transaction has shifted the answers. Otherwise RCPT's could pass for that to the message.
+    Probing {
+        has_list: bool,
+    },
     /// A reused connection has failed its trial, and a new one is being dialled.
     Redialling,
     /// The answer to MAIL is due.
@@ -166,15 +170,15 @@ impl Backend {
         self.is_on_trial = true;
         self.deadline = Some(context.now + TRIAL_TIMEOUT.min(self.timeout.of_step()));
         let commands = self.send_xclient(&context.origin);
-        if commands > 0 {
-            // Without it Dovecot's Received header would differ from that on a new connection.
-            self.dialogue
-                .say(&[b"LHLO ", context.origin.hello.own.as_bytes()]);
-        }
-        match self.send_mail() {
-            Ok(()) if commands > 0 => self.stage = Stage::Resuming(commands),
-            Ok(()) => {}
-            Err(failure) => self.fail(failure, verdicts, context),
+        // Behind XCLIENT it keeps Dovecot's Received header as it is on a new connection.
+        self.dialogue
+            .say(&[b"LHLO ", context.origin.hello.own.as_bytes()]);
+        if commands == 0 {
+            self.stage = Stage::Probing { has_list: false };
+        } else if let Err(failure) = self.send_mail() {
+            self.fail(failure, verdicts, context);
+        } else {
+            self.stage = Stage::Resuming(commands);
         }
         self.go_on(verdicts, context);
     }
@@ -203,10 +207,10 @@ impl Backend {
             return;
         }
         // A backend may stop trusting the connection once that has a client's address.
-        let can_name_next_client =
-            !self.has_sent_xclient || self.dialogue.capabilities.has("XCLIENT") && self.pipelines();
+        let can_resume = self.pipelines()
+            && (!self.has_sent_xclient || self.dialogue.capabilities.has("XCLIENT"));
         match self.reusable_for {
-            Some(fields) if can_name_next_client && self.dialogue.input.len() == 0 => {
+            Some(fields) if can_resume && self.dialogue.input.len() == 0 => {
                 let capabilities = take(&mut self.dialogue.capabilities);
                 context.act(Action::Cache(
                     self.id,
@@ -282,6 +286,11 @@ impl Backend {
                 let reply = Reply::of(&line).ok_or_else(|| Failure::Protocol(shown(&line)))?;
                 if !reply.is_last && matches!(self.stage, Stage::Resuming(_)) {
                     return Ok(());
+                }
+                if let Stage::Probing { has_list } = &mut self.stage {
+                    *has_list |= line
+                        .get(4..)
+                        .is_some_and(|name| name.trim_ascii().eq_ignore_ascii_case(b"PIPELINING"));
                 }
                 let (enhanced, text) = reply.enhanced();
                 self.text.extend((!self.text.is_empty()).then_some(b' '));
@@ -381,6 +390,12 @@ impl Backend {
         // A greeting or a goodbye accepts nothing.
         let is_accepted = answer.code.starts_with(b"25");
         let is_answer = is_refusal || is_accepted;
+        if self.is_on_trial {
+            self.deadline = Some(context.now + self.timeout.of_step());
+        }
+        if matches!(self.stage, Stage::Xclient(_)) && &answer.code != b"220" {
+            self.reusable_for = None;
+        }
         match &self.stage {
             Stage::Xclient(1) if answer.is_positive() => {
                 self.stage = Stage::Greeting;
@@ -391,14 +406,15 @@ impl Backend {
             Stage::Resuming(count @ 1..) if &answer.code == b"220" => {
                 self.stage = Stage::Resuming(count - 1)
             }
-            Stage::Mail if self.is_on_trial && is_accepted => {
-                self.stage = Stage::Recipients;
-                self.deadline = Some(context.now + self.timeout.of_step());
-            }
+            Stage::Probing { has_list: true } if is_accepted => return self.send_mail(),
             // The backend may limit the messages of a connection.
-            Stage::Mail if self.is_on_trial => return Err(Failure::Protocol(answer.shown())),
+            Stage::Mail if self.is_on_trial && !is_accepted => {
+                return Err(Failure::Protocol(answer.shown()));
+            }
             // A process that has outlived a restart of its server may have lost its userdb.
-            Stage::Recipients if self.is_on_trial && answer.code[0] == b'4' => {
+            Stage::Recipients
+                if self.is_on_trial && answer.source() == Some(FailureSource::Backend) =>
+            {
                 return Err(Failure::Protocol(answer.shown()));
             }
             Stage::Mail if is_accepted => self.stage = Stage::Recipients,
@@ -593,7 +609,8 @@ impl Backend {
         if self.deadline.is_none_or(|at| at > context.now) {
             return;
         }
-        if matches!(self.stage, Stage::Resuming(_) | Stage::Mail) && self.redial(context) {
+        if matches!(self.stage, Stage::Resuming(_) | Stage::Probing { .. }) && self.redial(context)
+        {
             return;
         }
         let failure = Failure::Timeout(match self.has_message() {

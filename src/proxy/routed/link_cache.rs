@@ -19,6 +19,7 @@ use slab::Slab;
 use super::context::LinkOwner;
 use super::link::RoutedLink;
 use crate::backend::link::BackendLink;
+use crate::config::routed_service::RoutedService;
 use crate::limits::backend_slots::IdleSlot;
 use crate::sockets::lingering::close_at_once;
 
@@ -116,6 +117,10 @@ pub(super) struct LinkCache {
     parting: Vec<RoutedLink>,
     /// The proxy is being drained, upgraded or stopped.
     is_retired: bool,
+    /// The settings of the last reload. Older clients dial by their own, and such connections are not kept.
+    reloaded_settings: Option<Arc<BackendLink>>,
+    /// The last reload has set `lmtp_backend_idle_connections` to 0.
+    is_disabled: bool,
 }
 
 impl LinkCache {
@@ -127,7 +132,13 @@ impl LinkCache {
     pub fn accepts(&self, link: &RoutedLink, snapshot: &Snapshot, now: Mono) -> bool {
         let standing = BackendStanding::of(link.address().id(), snapshot);
         let terms = link.terms.as_ref();
-        !self.is_retired && terms.is_some_and(|terms| terms.hold(standing.as_ref(), now))
+        let latest = self.reloaded_settings.as_ref();
+        !self.is_retired
+            && !self.is_disabled
+            && terms.is_some_and(|terms| {
+                terms.hold(standing.as_ref(), now)
+                    && latest.is_none_or(|settings| Arc::ptr_eq(settings, &terms.key.settings))
+            })
     }
 
     pub fn insert(&mut self, idle: IdleLink, io: &mut dyn Driver) {
@@ -186,8 +197,15 @@ impl LinkCache {
         self.close_where(|link| link.is_overdue(now), owners, io);
     }
 
+    /// Ends all idle connections, and accepts only those that `newer` would open.
+    pub fn reloaded(&mut self, newer: &RoutedService, io: &mut dyn Driver, now: Mono) {
+        self.reloaded_settings = Some(Arc::clone(&newer.link));
+        self.is_disabled = newer.config.lmtp_backend_idle_connections == 0;
+        self.clear(io, now);
+    }
+
     /// Says QUIT on all idle connections.
-    pub fn clear(&mut self, io: &mut dyn Driver, now: Mono) {
+    fn clear(&mut self, io: &mut dyn Driver, now: Mono) {
         let all = std::mem::take(&mut self.idle).into_values().flatten();
         self.parting
             .extend(all.map(|idle| quit(idle.link, io, now)));

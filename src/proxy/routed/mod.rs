@@ -261,7 +261,7 @@ impl RoutedClients {
 
     /// A listener serves this from now on. Clients with an old password finish their command, and begin no other.
     pub fn reloaded(&mut self, newer: &RoutedService, thread: &mut ThreadResources, now: Mono) {
-        self.common.cache.clear(&mut *thread.io, now);
+        self.common.cache.reloaded(newer, &mut *thread.io, now);
         if newer.spec.protocol == RoutedProtocol::Doveadm {
             self.with_each(thread, now, |client, env| {
                 if client.service.is_outdated_by(newer) {

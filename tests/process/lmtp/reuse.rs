@@ -7,7 +7,7 @@ use std::os::unix::net::UnixStream;
 use nix::sys::signal::Signal;
 
 use crate::process::rig::lmtp_backend::{
-    Fault, LmtpBackend, connect, deliver, hang, lmtp_tier, wait_metric,
+    Fault, LmtpBackend, codes, connect, deliver, envelope, hang, lmtp_tier, send, wait_metric,
 };
 use crate::process::rig::stage::{give, metric};
 use homing_kit::standalone::client::Client;
@@ -66,6 +66,20 @@ fn a_reused_connection_that_fails_is_replaced_only_before_the_message() {
         backend.set(Fault::WhenReused { command, response });
         deliver_until(&tier, &mut client, REPLACEMENTS);
     }
+    backend.set(Fault::WhenReused {
+        command: "RCPT",
+        response: None,
+    });
+    let replacements = count(&tier, REPLACEMENTS);
+    wait_until("a replacement gets several recipients", || {
+        assert_eq!(
+            envelope(&mut client, &["unknown", "ben", "cem"]),
+            ["550", "250", "250"]
+        );
+        send(&mut client, b"hello\r\n");
+        assert_eq!(codes(&mut client, 2), ["250", "250"]);
+        count(&tier, REPLACEMENTS) > replacements
+    });
     wait_until("a reused connection is lost behind the message", || {
         backend.set(Fault::None);
         let reuses = deliver_until(&tier, &mut client, REUSES);
@@ -81,11 +95,19 @@ fn a_reused_connection_that_fails_is_replaced_only_before_the_message() {
 fn a_backend_without_xclient_and_chunking_has_its_connection_reused_until_it_expires() {
     let tier = lmtp_tier(2).start();
     give(&tier.proxies[0], &["down", &tier.backend(0)]);
-    deliver_until(&tier, &mut connect(&tier), REUSES);
+    wait_until("a reused connection carries a message", || {
+        deliver_until(&tier, &mut connect(&tier), REUSES) > count(&tier, REPLACEMENTS)
+    });
     wait_metric(&tier.proxies[0].site, IDLE, 0);
     wait_until("the backend gets QUIT", || {
         tier.backends[1].has_quit_after_mail()
     });
+    // As a surplus answer to the last message would look.
+    tier.backends[1].set(Fault::WhenReused {
+        command: "LHLO",
+        response: Some("250 2.0.0 Saved\r\n"),
+    });
+    deliver_until(&tier, &mut connect(&tier), REPLACEMENTS);
 }
 
 #[test]
@@ -122,23 +144,34 @@ fn a_backend_that_gets_no_new_users_keeps_no_connection() {
 }
 
 #[test]
-fn the_setting_turns_reuse_off() {
+fn the_setting_turns_reuse_off_and_on() {
     let mut tier = lmtp_tier(1)
         .set("lmtp_backend_idle_connections", "1")
         .start();
-    deliver_until(&tier, &mut connect(&tier), REUSES);
-    let proxy = &mut tier.proxies[0];
-    proxy.site.change("lmtp_backend_idle_connections", "0");
-    proxy.site.write();
-    proxy.signal(Signal::SIGHUP);
-    proxy.wait_said("reload: done");
     let mut client = connect(&tier);
-    wait_until("a client has the new setting", || {
-        client = connect(&tier);
+    deliver_until(&tier, &mut client, REUSES);
+    reload(&mut tier, "0");
+    wait_until("the client's thread has the new setting", || {
         deliver_once(&tier, &mut client);
         count(&tier, IDLE) == 0
     });
     assert_no_reuse(&tier, &mut client);
+    reload(&mut tier, "2");
+    let reuses = count(&tier, REUSES);
+    wait_until("new clients reuse connections", || {
+        deliver_once(&tier, &mut connect(&tier));
+        count(&tier, REUSES) > reuses
+    });
+}
+
+fn reload(tier: &mut Tier<LmtpBackend>, idle_connections: &str) {
+    let proxy = &mut tier.proxies[0];
+    proxy
+        .site
+        .change("lmtp_backend_idle_connections", idle_connections);
+    proxy.site.write();
+    proxy.signal(Signal::SIGHUP);
+    proxy.wait_said("reload: done");
 }
 
 fn assert_no_reuse(tier: &Tier<LmtpBackend>, client: &mut Client) {
