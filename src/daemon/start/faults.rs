@@ -146,6 +146,7 @@ pub(super) fn load_certificates(
         check(&loader.certificates.set().read())?;
     }
     loader.certificates.conclude();
+    homing_os::wiping_allocator::release_free_memory();
     Ok(Some(loader))
 }
 

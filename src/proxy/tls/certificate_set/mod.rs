@@ -3,22 +3,23 @@
 //! | module | what it does |
 //! |---|---|
 //! | `certificate` | what is kept of one |
+//! | `name_index` | finds them by a host name |
 //! | `status` | what is wrong with them, and when they expire |
 //! | `site_names` | tells the site's own from those of customers |
 
 mod certificate;
+mod name_index;
 mod site_names;
 mod status;
 
-use std::collections::{BTreeMap, HashMap};
-use std::hash::{BuildHasher, RandomState};
-use std::mem::take;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use homing_core::Wall;
 use homing_tls::skim::KeyKind;
 
 pub(crate) use self::certificate::{ChainJudge, Place, ServerCertificate};
+use self::name_index::NameIndex;
 pub use self::status::CertificateStatus;
 use crate::tls::certificate_files::CertificateFileError;
 
@@ -36,9 +37,8 @@ pub(crate) fn date(time: Wall) -> String {
 #[derive(Clone, Debug, Default)]
 pub struct CertificateSet {
     files: BTreeMap<Place, Entry>,
-    /// By the keyed hash of a name, the preferred one first; `*.example.org` is `.example.org`.
-    by_name: HashMap<u64, Box<[Arc<ServerCertificate>]>>,
-    name_hasher: RandomState,
+    /// Each list has the preferred certificate first.
+    by_name: NameIndex,
     /// The file that comes before all others, whatever its name.
     preferred: Option<Place>,
     /// For clients that ask for no server, or for an unknown one. The default is the first.
@@ -98,14 +98,12 @@ impl CertificateSet {
         let rank = (!is_preferred(&place), &place);
         for one in entry.certificates() {
             for name in one.names() {
-                let hash = self.hash(name);
-                let listed = self.by_name.entry(hash).or_default();
-                let mut list = take(listed).into_vec();
-                let index = list
-                    .partition_point(|other| (!is_preferred(&other.place), &other.place) <= rank);
-                list.reserve_exact(1);
-                list.insert(index, Arc::clone(one));
-                *listed = list.into();
+                self.by_name.edit(name, |list| {
+                    let index = list.partition_point(|other| {
+                        (!is_preferred(&other.place), &other.place) <= rank
+                    });
+                    list.insert(index, Arc::clone(one));
+                });
             }
         }
         self.files.insert(place, entry);
@@ -115,19 +113,10 @@ impl CertificateSet {
         let entry = self.files.remove(place);
         for one in entry.iter().flat_map(Entry::certificates) {
             for name in one.names() {
-                let hash = self.hash(name);
-                let mut list = self.by_name.remove(&hash).unwrap_or_default().into_vec();
-                list.retain(|other| !Arc::ptr_eq(other, one));
-                if !list.is_empty() {
-                    self.by_name.insert(hash, list.into());
-                }
+                self.by_name
+                    .edit(name, |list| list.retain(|other| !Arc::ptr_eq(other, one)));
             }
         }
-    }
-
-    fn hash(&self, name: &str) -> u64 {
-        self.name_hasher
-            .hash_one(name.strip_prefix('*').unwrap_or(name))
     }
 
     /// Puts the certificate at `place` before all others.
@@ -176,7 +165,7 @@ impl CertificateSet {
 
     /// Whether there is one for a server of this name.
     pub fn is_for(&self, name: &str) -> bool {
-        self.by_name.contains_key(&self.hash(&name.to_lowercase()))
+        !self.by_name.get(&name.to_lowercase()).is_empty()
     }
 
     /// Whether there is none.
@@ -241,9 +230,7 @@ impl CertificateSet {
     ) -> impl Iterator<Item = &'s Arc<ServerCertificate>> + use<'s, 'n> {
         let domain = server.find('.').map_or("", |at| &server[at..]);
         let names = [server, domain].into_iter().filter(|name| !name.is_empty());
-        names
-            .filter_map(|name| self.by_name.get(&self.hash(name)))
-            .flat_map(|list| list.iter().take(MAX_CANDIDATES))
+        names.flat_map(|name| self.by_name.get(name).iter().take(MAX_CANDIDATES))
     }
 
     /// The one for a client that asks for `server` and understands what `can_sign` says.

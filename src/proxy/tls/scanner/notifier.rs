@@ -38,6 +38,8 @@ static WATCHES: AtomicUsize = AtomicUsize::new(0);
 #[derive(Default)]
 pub(super) struct Notifier {
     inotify: Option<Inotify>,
+    root: PathBuf,
+    /// Relative to `root`.
     paths: BTreeMap<WatchDescriptor, Rc<Path>>,
     /// The limit for [`WATCHES`].
     budget: usize,
@@ -53,6 +55,7 @@ impl Notifier {
         let inotify = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC);
         Notifier {
             inotify: inotify.ok().filter(|_| is_local(root)),
+            root: root.to_owned(),
             paths: BTreeMap::new(),
             budget: limit.trim().parse().unwrap_or(USUAL_LIMIT) / 4 * 3,
             was_over_budget: false,
@@ -66,13 +69,14 @@ impl Notifier {
     }
 
     /// Watches a folder, or the file that a link leads to. `None`: that is impossible, or done under another path.
+    /// `path` is relative to the root.
     pub fn watch(&mut self, path: &Rc<Path>) -> Option<WatchDescriptor> {
         let inotify = self.inotify.as_ref()?;
         if WATCHES.load(Relaxed) >= self.budget {
             self.was_over_budget = true;
             return None;
         }
-        let watch = inotify.add_watch(&**path, CHANGES).ok()?;
+        let watch = inotify.add_watch(&self.root.join(path), CHANGES).ok()?;
         match self.paths.entry(watch) {
             Entry::Occupied(known) => (known.get() == path).then_some(watch),
             Entry::Vacant(place) => {
@@ -121,7 +125,9 @@ impl Notifier {
                 }
                 // Kubernetes changes all files of a folder by replacing the link `..data`.
                 let name = event.name.filter(|name| name != "..data");
-                changed.insert(name.map_or_else(|| path.to_path_buf(), |name| path.join(name)));
+                let mut full = self.root.clone();
+                full.extend(path.iter().chain(name.as_deref()));
+                changed.insert(full);
                 if event
                     .mask
                     .intersects(AddWatchFlags::IN_IGNORED | AddWatchFlags::IN_MOVE_SELF)

@@ -52,7 +52,7 @@ pub(super) struct Source {
     index: usize,
     configured: Certificate,
     pattern: Option<Pattern>,
-    /// By the certificate's file.
+    /// By the [`Source::relative`] path of the certificate's file.
     known: BTreeMap<Rc<Path>, Known>,
     /// Folders without a watch, in which certificates may appear.
     polled_folders: BTreeMap<Rc<Path>, Stamp>,
@@ -160,19 +160,32 @@ impl Source {
                 .pair_of(cert)
                 .is_some_and(|pair| stamp_of(&pair.key) != known.key)
         };
-        let pairs = self.known.iter().filter(|(cert, known)| {
-            known.is_unread
-                || (known.is_polled && stamp_of(cert) != known.cert)
-                || (known.is_rejected && has_other_key(cert, known))
-        });
+        let pairs = self
+            .known
+            .iter()
+            .filter(|(_, known)| known.is_unread || known.is_polled || known.is_rejected);
+        let pairs = pairs
+            .map(|(cert, known)| (pattern.root().join(cert), known))
+            .filter(|(cert, known)| {
+                known.is_unread
+                    || stamp_of(cert) != known.cert
+                    || (known.is_rejected && has_other_key(cert, known))
+            });
         let folders = self
             .polled_folders
             .iter()
             .filter(|(folder, stamp)| stamp_of(folder) != **stamp);
-        let pairs = pairs.map(|(cert, _)| cert.to_path_buf());
+        let pairs = pairs.map(|(cert, _)| cert);
         pairs
             .chain(folders.map(|(folder, _)| folder.to_path_buf()))
             .collect()
+    }
+
+    /// `path` without the pattern's root, which would take megabytes if each file repeated it.
+    fn relative<'p>(&self, path: &'p Path) -> &'p Path {
+        let root = self.pattern.as_ref().map(Pattern::root);
+        root.and_then(|root| path.strip_prefix(root).ok())
+            .unwrap_or(path)
     }
 
     /// The folder of `cert`, if the pattern can match no other file in it. Polling the file then covers the folder.
@@ -185,35 +198,38 @@ impl Source {
     /// Compares all pairs at or below `start`.
     fn search(&mut self, pattern: &Pattern, start: &Path, feed: &mut FeedWriter) -> io::Result<()> {
         let start = self.own_folder(start).unwrap_or(start);
+        let searched = self.relative(start);
         for folder in Vec::from_iter(
             below(&mut self.polled_folders, start).map(|(folder, _)| Rc::clone(folder)),
         ) {
             self.polled_folders.remove(&folder);
         }
-        below(&mut self.known, start).for_each(|(_, known)| known.is_found = false);
+        below(&mut self.known, searched).for_each(|(_, known)| known.is_found = false);
         for found in pattern.walk_from(start) {
             match found {
                 Found::Folder(folder) => self.cover(folder.into()),
                 Found::Pair(pair) => self.compare(pair, feed)?,
                 Found::Unreadable(folder, _) => {
-                    below(&mut self.known, &folder).for_each(|(_, known)| known.is_found = true);
+                    let unknown = self.relative(&folder);
+                    below(&mut self.known, unknown).for_each(|(_, known)| known.is_found = true);
                     self.polled_folders.insert(folder.into(), UNKNOWN);
                 }
             }
         }
-        let gone = below(&mut self.known, start).filter(|(_, known)| !known.is_found);
+        let gone = below(&mut self.known, searched).filter(|(_, known)| !known.is_found);
         for cert in Vec::from_iter(gone.map(|(cert, _)| Rc::clone(cert))) {
             if let Some(target) = self.known.remove(&cert).and_then(|known| known.target) {
                 self.notifier.unwatch(target);
             }
-            feed.send_gone(self.index, &cert)?;
+            feed.send_gone(self.index, &pattern.root().join(cert))?;
         }
         Ok(())
     }
 
     /// Watches a folder, or else has it polled.
     fn cover(&mut self, folder: Rc<Path>) {
-        if self.notifier.watch(&folder).is_some() || self.polled_folders.len() >= 2 * MAX_FOUND {
+        let name = self.relative(&folder).into();
+        if self.notifier.watch(&name).is_some() || self.polled_folders.len() >= 2 * MAX_FOUND {
             return;
         }
         let stamp = match fs::metadata(&folder) {
@@ -231,15 +247,17 @@ impl Source {
         if about.is_none() && self.pattern.is_some() && is_absent(&pair.cert) {
             return Ok(());
         }
-        let (cert, before) = self.known.remove_entry(pair.cert.as_path()).unzip();
+        let cert = pair.cert.as_path();
+        let relative = self.relative(cert);
+        let (name, before) = self.known.remove_entry(relative).unzip();
         if self.known.len() >= MAX_FOUND {
             self.is_over_limit = true;
             return Ok(());
         }
-        let cert = cert.unwrap_or_else(|| pair.cert.as_path().into());
+        let name = name.unwrap_or_else(|| relative.into());
         let is_link = about.as_ref().is_some_and(Metadata::is_symlink);
         if is_link {
-            about = fs::metadata(&cert).ok();
+            about = fs::metadata(cert).ok();
         }
         let cert_stamp = about.as_ref().map_or(UNKNOWN, stamp);
         let mut target = before.as_ref().and_then(|known| known.target);
@@ -247,21 +265,21 @@ impl Source {
         if let Some(outdated) = target.take_if(|_| before.is_none()) {
             self.notifier.unwatch(outdated);
         }
-        let mut is_polled = match self.own_folder(&cert) {
+        let mut is_polled = match self.own_folder(cert) {
             Some(folder) => self.polled_folders.remove(folder).is_some(),
             None => cert
                 .parent()
                 .is_some_and(|folder| self.polled_folders.contains_key(folder)),
         };
-        is_polled = is_polled || (is_link && leads_through_link(&cert));
+        is_polled = is_polled || (is_link && leads_through_link(cert));
         // The folder hears nothing if a linked file is written under its other name.
         if !is_polled && (is_link || about.as_ref().is_some_and(|file| file.nlink() > 1)) {
-            target = target.or_else(|| self.notifier.watch(&cert));
+            target = target.or_else(|| self.notifier.watch(&name));
             is_polled = target.is_none();
         }
         is_polled |= !about
             .as_ref()
-            .is_some_and(|file| self.notifier.sees_device(file.dev(), &cert));
+            .is_some_and(|file| self.notifier.sees_device(file.dev(), cert));
         let mut known = Known {
             cert: cert_stamp,
             key: stamp_of(&pair.key),
@@ -279,7 +297,7 @@ impl Source {
                 feed.send_content(self.index, known.cert, &content)?;
             }
         }
-        self.known.insert(cert, known);
+        self.known.insert(name, known);
         Ok(())
     }
 
