@@ -106,6 +106,7 @@ impl From<&Chain> for Outline {
 pub struct Skimmer {
     /// By the text of their PEM block.
     intermediates: HashMap<Vec<u8>, Arc<CertificateFacts>>,
+    issuers: IssuerNames,
 }
 
 impl Skimmer {
@@ -114,7 +115,7 @@ impl Skimmer {
     pub fn outline(&mut self, cert: &[u8], key: &[u8]) -> Option<Outline> {
         let mut certificates = blocks(cert, "CERTIFICATE")?.into_iter();
         let der = decode(certificates.next()?)?;
-        let leaf = leaf_facts(&der)?;
+        let leaf = leaf_facts(&der, &mut self.issuers)?;
         let kind = key_kind(&leaf.public_key)?;
         if !contains_public_key(blocks(key, "PRIVATE KEY")?.first()?, &leaf.public_key) {
             return None;
@@ -146,6 +147,45 @@ impl Skimmer {
         self.intermediates.insert(body.into(), Arc::clone(&facts));
         Some(facts)
     }
+}
+
+/// The [`name_text`] of issuers, by their DER.
+#[derive(Debug, Default)]
+struct IssuerNames(HashMap<Vec<u8>, String>);
+
+impl IssuerNames {
+    fn text(&mut self, der: &[u8]) -> Option<String> {
+        if let Some(known) = self.0.get(der) {
+            return Some(known.clone());
+        }
+        if self.0.len() >= MAX_INTERMEDIATES {
+            self.0.clear();
+        }
+        let text = name_text(der)?;
+        self.0.insert(der.to_vec(), text.clone());
+        Some(text)
+    }
+}
+
+/// A distinguished name as [`Name`] displays it. That searches all known OIDs, which a lone host name does not need.
+fn name_text(der: &[u8]) -> Option<String> {
+    match lone_host_name(der) {
+        Some(host) => Some(format!("CN={host}")),
+        None => Some(Name::from_der(der).ok()?.to_string()),
+    }
+}
+
+fn lone_host_name(der: &[u8]) -> Option<&str> {
+    /// The OID 2.5.4.3 in DER.
+    const COMMON_NAME: &[u8] = b"\x06\x03\x55\x04\x03";
+    let set = value_of(value_of(der, Tag::Sequence)?, Tag::Set)?;
+    let value = value_of(set, Tag::Sequence)?.strip_prefix(COMMON_NAME)?;
+    let host =
+        value_of(value, Tag::Utf8String).or_else(|| value_of(value, Tag::PrintableString))?;
+    let is_plain = host
+        .iter()
+        .all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(byte));
+    str::from_utf8(host).ok().filter(|_| is_plain)
 }
 
 fn host_names(der: &CertificateDer<'_>) -> Option<String> {
@@ -189,7 +229,7 @@ fn decode(body: &str) -> Option<CertificateDer<'static>> {
 }
 
 /// As [`CertificateFacts::of`], but decodes only the fields that count.
-fn leaf_facts(der: &[u8]) -> Option<CertificateFacts> {
+fn leaf_facts(der: &[u8], issuers: &mut IssuerNames) -> Option<CertificateFacts> {
     let fields = Vec::from_iter(values(content(values(content(der)).next()?)));
     let [
         _version,
@@ -206,8 +246,8 @@ fn leaf_facts(der: &[u8]) -> Option<CertificateFacts> {
     };
     let mut dates = values(content(validity)).map(|date| Time::from_der(date).ok());
     let mut facts = CertificateFacts {
-        subject: Name::from_der(subject).ok()?.to_string(),
-        issuer: Name::from_der(issuer).ok()?.to_string(),
+        subject: name_text(subject)?,
+        issuer: issuers.text(issuer)?,
         not_before: dates.next()??.to_unix_duration().as_secs(),
         not_after: dates.next()??.to_unix_duration().as_secs(),
         names_issuer_url: false,
@@ -294,6 +334,22 @@ mod tests {
             assert_eq!(skimmer.outline(file, file), Some(loaded));
             assert_eq!(skimmer.outline(file, other_key.as_bytes()), None);
             assert_eq!(skimmer.outline(file, &file[..file.len() - 30]), None);
+        }
+    }
+
+    #[test]
+    fn a_name_has_the_same_text_by_the_short_way() {
+        for (text, is_short) in [
+            ("CN=mail.example-1.org", true),
+            ("CN=a,O=b", false),
+            ("O=b,CN=a", false),
+            (r"CN=a\,b", false),
+            ("O=b", false),
+        ] {
+            let name: Name = text.parse().unwrap();
+            let der = x509_cert::der::Encode::to_der(&name).unwrap();
+            assert_eq!(lone_host_name(&der).is_some(), is_short, "{text}");
+            assert_eq!(name_text(&der), Some(name.to_string()));
         }
     }
 }

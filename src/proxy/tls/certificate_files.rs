@@ -2,7 +2,7 @@
 //! at a start, and the keeper from then on, since the user who runs often may not.
 
 use std::fmt::Display;
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
@@ -78,11 +78,17 @@ impl Unreadable {
 
 impl Content {
     pub(super) fn read(pair: Certificate, found: bool) -> Content {
-        Content {
-            files: read_pair(&pair, found),
-            found,
-            pair,
-        }
+        Content::read_with_metadata(pair, found).0
+    }
+
+    /// Also returns the metadata of the certificate's file and of the key's, from before they were read.
+    pub(super) fn read_with_metadata(
+        pair: Certificate,
+        found: bool,
+    ) -> (Content, [Option<Metadata>; 2]) {
+        let mut metadata = [None, None];
+        let files = read_pair(&pair, found, &mut metadata);
+        (Content { pair, found, files }, metadata)
     }
 
     /// Stands for a pattern that cannot be used, which ends a start as an unreadable file does.
@@ -248,15 +254,23 @@ pub fn marks(pairs: &[Certificate]) -> Vec<Mark> {
     files.map(mark).collect()
 }
 
-fn read_pair(pair: &Certificate, found: bool) -> Result<(Vec<u8>, Vec<u8>), Unreadable> {
+fn read_pair(
+    pair: &Certificate,
+    found: bool,
+    metadata: &mut [Option<Metadata>; 2],
+) -> Result<(Vec<u8>, Vec<u8>), Unreadable> {
     // A FIFO in one customer's folder must not hold up the others.
     let flags = if found {
         libc::O_NONBLOCK | libc::O_NOCTTY
     } else {
         0
     };
-    let read = |file: &Path| {
+    let read = |file: &Path, metadata: &mut Option<Metadata>| {
         let opened = File::options().read(true).custom_flags(flags).open(file);
+        *metadata = opened
+            .as_ref()
+            .ok()
+            .and_then(|opened| opened.metadata().ok());
         let bytes = opened
             .map_err(TrustFileError::from)
             .and_then(|opened| trust::read_opened(opened, trust::MAX_PEM));
@@ -268,8 +282,8 @@ fn read_pair(pair: &Certificate, found: bool) -> Result<(Vec<u8>, Vec<u8>), Unre
             is_of_key: file == pair.key,
         })
     };
-    let cert = read(&pair.cert)?;
-    let key = read(&pair.key)?;
+    let cert = read(&pair.cert, &mut metadata[0])?;
+    let key = read(&pair.key, &mut metadata[1])?;
     Ok((cert.to_vec(), key.to_vec()))
 }
 

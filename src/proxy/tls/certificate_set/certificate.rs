@@ -12,7 +12,7 @@ use homing_tls::expiry::renew_by;
 use homing_tls::skim::{KeyKind, Outline};
 use homing_tls::trust;
 
-use super::date;
+use super::{Place, date};
 use crate::tls::keys::Key;
 
 /// 9999-12-31: certificates without an end have this one.
@@ -23,14 +23,6 @@ const ROOT_BUNDLES: [&str; 3] = [
     "/etc/pki/tls/certs/ca-bundle.crt",
     "/etc/ssl/ca-bundle.pem",
 ];
-
-/// Where a certificate comes from. Of two that fit a client, the one that sorts first is served.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Place {
-    /// The index of the pair in the settings.
-    pub source: usize,
-    pub file: Arc<Path>,
-}
 
 /// A certificate with its key.
 #[derive(Debug)]

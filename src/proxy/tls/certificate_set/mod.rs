@@ -3,12 +3,14 @@
 //! | module | what it does |
 //! |---|---|
 //! | `certificate` | what is kept of one |
+//! | `place` | the order of their files |
 //! | `name_index` | finds them by a host name |
 //! | `status` | what is wrong with them, and when they expire |
 //! | `site_names` | tells the site's own from those of customers |
 
 mod certificate;
 mod name_index;
+mod place;
 mod site_names;
 mod status;
 
@@ -18,8 +20,9 @@ use std::sync::Arc;
 use homing_core::Wall;
 use homing_tls::skim::KeyKind;
 
-pub(crate) use self::certificate::{ChainJudge, Place, ServerCertificate};
+pub(crate) use self::certificate::{ChainJudge, ServerCertificate};
 use self::name_index::NameIndex;
+pub(crate) use self::place::Place;
 pub use self::status::CertificateStatus;
 use crate::tls::certificate_files::CertificateFileError;
 

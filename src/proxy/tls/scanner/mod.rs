@@ -6,10 +6,12 @@
 //! | `feed` | the stream between the scanner and the main process |
 //! | `source` | the files of one pair of the settings |
 //! | `notifier` | inotify, for patterns that match many files |
+//! | `watches` | the path of each watch |
 
 mod feed;
 mod notifier;
 mod source;
+mod watches;
 
 use std::collections::BTreeSet;
 use std::io;

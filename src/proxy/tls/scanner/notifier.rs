@@ -1,6 +1,5 @@
 //! Learns from inotify which paths have changed. The caller polls whatever cannot be watched.
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,6 +9,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify, WatchDescriptor};
 use nix::sys::statfs::statfs;
+
+use super::watches::Watches;
 
 /// The smallest default of `fs.inotify.max_user_watches`.
 const USUAL_LIMIT: usize = 8192;
@@ -40,7 +41,7 @@ pub(super) struct Notifier {
     inotify: Option<Inotify>,
     root: PathBuf,
     /// Relative to `root`.
-    paths: BTreeMap<WatchDescriptor, Rc<Path>>,
+    paths: Watches,
     /// The limit for [`WATCHES`].
     budget: usize,
     was_over_budget: bool,
@@ -56,7 +57,7 @@ impl Notifier {
         Notifier {
             inotify: inotify.ok().filter(|_| is_local(root)),
             root: root.to_owned(),
-            paths: BTreeMap::new(),
+            paths: Watches::default(),
             budget: limit.trim().parse().unwrap_or(USUAL_LIMIT) / 4 * 3,
             was_over_budget: false,
             devices: BTreeMap::new(),
@@ -77,19 +78,22 @@ impl Notifier {
             return None;
         }
         let watch = inotify.add_watch(&self.root.join(path), CHANGES).ok()?;
-        match self.paths.entry(watch) {
-            Entry::Occupied(known) => (known.get() == path).then_some(watch),
-            Entry::Vacant(place) => {
-                place.insert(Rc::clone(path));
-                WATCHES.fetch_add(1, Relaxed);
-                Some(watch)
-            }
+        if let Some(known) = self.paths.path(watch) {
+            return (*known == **path).then_some(watch);
         }
+        self.paths.insert(watch, Rc::clone(path));
+        WATCHES.fetch_add(1, Relaxed);
+        Some(watch)
+    }
+
+    /// Saves memory if `file` lies in the folder that was watched last.
+    pub fn share_path(&mut self, file: &Rc<Path>) {
+        self.paths.share_path(file);
     }
 
     pub fn unwatch(&mut self, watch: WatchDescriptor) {
         if let Some(inotify) = &self.inotify
-            && self.paths.remove(&watch).is_some()
+            && self.paths.remove(watch)
         {
             WATCHES.fetch_sub(1, Relaxed);
             // The kernel has removed that of a deleted file itself.
@@ -113,7 +117,7 @@ impl Notifier {
                 if event.mask.contains(AddWatchFlags::IN_Q_OVERFLOW) {
                     return None;
                 }
-                let Some(path) = self.paths.get(&event.wd) else {
+                let Some(path) = self.paths.path(event.wd) else {
                     continue;
                 };
                 // rsync sets the times of folders, which changes no file in them.
@@ -142,7 +146,7 @@ impl Notifier {
 
 impl Drop for Notifier {
     fn drop(&mut self) {
-        WATCHES.fetch_sub(self.paths.len(), Relaxed);
+        WATCHES.fetch_sub(self.paths.count(), Relaxed);
     }
 }
 

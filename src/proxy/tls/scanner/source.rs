@@ -32,6 +32,7 @@ const MAX_PAUSE: u64 = 45 * Mono::SECOND;
 const UNKNOWN: Stamp = 0;
 
 /// A pair of files as the main process knows it.
+#[derive(Default)]
 struct Known {
     cert: Stamp,
     key: Stamp,
@@ -59,6 +60,7 @@ pub(super) struct Source {
     notifier: Notifier,
     /// A mount or a new link can put another folder at the pattern's root, of which inotify says nothing.
     root: Option<FileIdentity>,
+    has_read_all: bool,
     is_over_limit: bool,
     reported_fault: Option<PatternFault>,
     next_search: Mono,
@@ -75,6 +77,7 @@ impl Source {
             polled_folders: BTreeMap::new(),
             notifier: Notifier::default(),
             root: None,
+            has_read_all: false,
             is_over_limit: false,
             reported_fault: None,
             next_search: Mono(0),
@@ -115,9 +118,40 @@ impl Source {
                     }
                 }
             }
-            None => self.search_all(&pattern, feed, now)?,
+            None if self.has_read_all => self.search_all(&pattern, feed, now)?,
+            None => self.read_all(&pattern, feed)?,
         }
         self.report_fault(feed)
+    }
+
+    /// Sends all pairs with the fewest system calls, since a start waits for this. The search of the next round adds the
+    /// watches, and finds what has changed meanwhile.
+    fn read_all(&mut self, pattern: &Pattern, feed: &mut FeedWriter) -> io::Result<()> {
+        self.has_read_all = true;
+        for found in pattern.walk() {
+            let Found::Pair(pair) = found else {
+                continue;
+            };
+            let (content, [cert, key]) = Content::read_with_metadata(pair, true);
+            let is_unread = content.files.is_err();
+            if is_unread && is_absent(&content.pair.cert) {
+                continue;
+            }
+            if self.known.len() >= MAX_FOUND {
+                self.is_over_limit = true;
+                break;
+            }
+            let known = Known {
+                cert: cert.as_ref().map_or(UNKNOWN, stamp),
+                key: key.as_ref().map_or(UNKNOWN, stamp),
+                is_unread,
+                ..Known::default()
+            };
+            feed.send_content(self.index, known.cert, &content)?;
+            self.known
+                .insert(self.relative(&content.pair.cert).into(), known);
+        }
+        Ok(())
     }
 
     fn search_all(
@@ -255,6 +289,7 @@ impl Source {
             return Ok(());
         }
         let name = name.unwrap_or_else(|| relative.into());
+        self.notifier.share_path(&name);
         let is_link = about.as_ref().is_some_and(Metadata::is_symlink);
         if is_link {
             about = fs::metadata(cert).ok();
@@ -417,6 +452,7 @@ mod tests {
             let source = &mut Source::new(0, &pair);
             if !has_inotify {
                 source.root = Some(fs::metadata(at("live")).unwrap().into());
+                source.has_read_all = true;
                 source.next_search = Mono(SEARCH_INTERVAL);
                 source.polled_folders.insert(at("live").into(), UNKNOWN);
             }
