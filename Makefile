@@ -266,7 +266,7 @@ bench-storm: ## storms of logins and of handshakes: a minute
 	python3 benches/storms.py $(if $(BESIDE),--beside "$(BESIDE)")
 
 # A part: make bench-certificates ONLY=homing,rsa,10000. Any build: HOMING=PROGRAM, with RECORD=1 for results.md
-bench-certificates: ## 10,000 and 100,000 certificates, beside nginx and Dovecot: ten minutes, 3 GB of disk
+bench-certificates: ## 10,000 and 100,000 certificates, beside nginx and Dovecot: ten minutes, 12 GB
 	sh tests/setup.sh
 	$(if $(HOMING),,$(CARGO) build --release --bin homing)
 	python3 benches/certificates.py $(if $(HOMING),--homing "$(HOMING)") $(if $(RECORD),--record) \

@@ -1,21 +1,21 @@
 """Folders with many certificates for benches/certificates.py, as certbot and lego leave them.
 
 OpenSSL issues one certificate for each of 100 keys. All others are copies with another name and serial number, signed
-again here. The folders stay in CACHE for the next run.
+again here. The folders lie in memory, so that no disk is measured.
 """
 
 import dataclasses
 import functools
 import hashlib
-import os
 import pathlib
 import shutil
 import ssl
 import subprocess
 import sys
 
-CACHE = pathlib.Path("/var/cache/homing/bench-certificates")
-AUTHORITY = CACHE / "authority"
+# The bench mounts a tmpfs of its own here.
+FOLDERS = pathlib.Path("/dev/shm")
+AUTHORITY = pathlib.Path("/var/cache/homing/bench-certificates/authority")
 KEYS = 100
 NEW_KEY = {"ECDSA": ["ec", "-pkeyopt", "ec_paramgen_curve:P-256"], "RSA": ["rsa:2048"]}
 FIRST_SERIAL = 0x4142434445464748 << 64
@@ -47,7 +47,7 @@ def openssl_issue(name: str, kind: str, subject: str, issuer: str | None, *exten
 def prepare_authority() -> None:
     if (AUTHORITY / "complete").exists():
         return
-    shutil.rmtree(CACHE, ignore_errors=True)
+    shutil.rmtree(AUTHORITY, ignore_errors=True)
     AUTHORITY.mkdir(parents=True)
     openssl_issue("root", "RSA", "Bench root", None, "keyUsage=keyCertSign")
     openssl_issue("issuer", "ECDSA", "Bench issuer", "root", "keyUsage=keyCertSign")
@@ -117,9 +117,9 @@ class Folder:
     def is_of_certbot(self) -> bool:
         return self.kind == "ECDSA"
 
-    def pair(self, name: str, cache: pathlib.Path = CACHE) -> tuple[pathlib.Path, pathlib.Path]:
+    def pair(self, name: str, parent: pathlib.Path = FOLDERS) -> tuple[pathlib.Path, pathlib.Path]:
         """The paths of chain and key, for a host name or `*`."""
-        root = cache / self.name
+        root = parent / self.name
         if self.is_of_certbot:
             return root / f"live/{name}/fullchain.pem", root / f"live/{name}/privkey.pem"
         return root / f"{name}.crt", root / f"{name}.key"
@@ -129,7 +129,7 @@ class Folder:
         pair = self.pair(host(number))
         pair[0].parent.mkdir(parents=True, exist_ok=True)
         if self.is_of_certbot:
-            (CACHE / self.name / "archive" / host(number)).mkdir(parents=True, exist_ok=True)
+            (FOLDERS / self.name / "archive" / host(number)).mkdir(parents=True, exist_ok=True)
         else:
             pair[0].with_suffix(".issuer.crt").write_text(authority_file("issuer.pem"))
             pair[0].with_suffix(".json").touch()
@@ -143,26 +143,7 @@ class Folder:
                 path.write_text(text)
 
     def prepare(self) -> None:
-        """Makes the folder, or undoes what the last run has renewed and added."""
-        root = CACHE / self.name
-        if not (root / "complete").exists():
-            print(f"issuing {self} in {root}", file=sys.stderr)
-            root.mkdir(mode=0o700, exist_ok=True)
-            for number in range(self.count):
-                self.store(number, number)
-            (root / "complete").touch()
-        self.store(self.count - 1, self.count - 1)
-        added, _ = self.pair(host(self.count))
-        if self.is_of_certbot:
-            shutil.rmtree(added.parent, ignore_errors=True)
-        else:
-            for suffix in (".crt", ".key", ".issuer.crt", ".json"):
-                added.with_suffix(suffix).unlink(missing_ok=True)
-
-    def warm(self) -> None:
-        """Brings the files into the page cache, so that the disk is not measured."""
-        for pattern in map(str, self.pair("*")):
-            for number in range(self.count):
-                file = os.open(pattern.replace("*", host(number)), os.O_RDONLY)
-                os.read(file, 4096)
-                os.close(file)
+        print(f"issuing {self}", file=sys.stderr)
+        (FOLDERS / self.name).mkdir(mode=0o700)
+        for number in range(self.count):
+            self.store(number, number)

@@ -12,12 +12,13 @@ import signal
 import subprocess
 import sys
 import time
+from collections.abc import Iterator
 
 import proxy_rig
 import proxy_targets
 import proxy_upgrade
 from certificate_clients import PATIENCE, Address, served_serial
-from certificate_folders import CACHE, Folder, host, issue
+from certificate_folders import FOLDERS, Folder, host, issue
 from lockstep import LoadError
 from proxy_rig import DEBIAN, Running, Target
 
@@ -25,6 +26,8 @@ CLONE_NEWNS, CLONE_NEWNET = 0x20000, 0x40000000
 MEMORY_BOUND = 6e9
 # So many customers, evenly spread from the first to the last, stand for all.
 SAMPLE = 100
+# Seconds between two rounds of Homing's scanner.
+SCAN_INTERVAL = 5
 HOMING = """
 director_mail_servers = "{{auth}}"
 imap_backend_port = {port}
@@ -43,7 +46,7 @@ path = "{{dir}}/admin"
 # With a listener for all addresses nginx needs no socket for each. The bench has a network of its own.
 NGINX_PORT = 1993
 NGINX_FIRST_ADDRESS = ipaddress.IPv4Address("127.112.0.1")
-# Where the programs of Debian 13 see the cache.
+# Where the programs of Debian 13 see the folders.
 MOUNTED = pathlib.Path("/mnt")
 
 
@@ -53,8 +56,21 @@ def isolate() -> None:
         sys.exit("cannot make namespaces: run the bench as root")
     subprocess.run(["mount", "--make-rprivate", "/"], check=True)
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=4g,nr_inodes=2m", "tmpfs", FOLDERS], check=True)
     if DEBIAN.exists():
-        subprocess.run(["mount", "--bind", CACHE, f"{DEBIAN}{MOUNTED}"], check=True)
+        subprocess.run(["mount", "--bind", FOLDERS, f"{DEBIAN}{MOUNTED}"], check=True)
+
+
+@contextlib.contextmanager
+def inotify_watches(wanted: int) -> Iterator[None]:
+    """Raises the kernel's limit for a while, if it is lower."""
+    setting = pathlib.Path("/proc/sys/fs/inotify/max_user_watches")
+    before = int(setting.read_text())
+    setting.write_text(str(max(before, wanted)))
+    try:
+        yield
+    finally:
+        setting.write_text(str(before))
 
 
 class Server(Running):
@@ -112,6 +128,15 @@ class Homing(Server):
             fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
             ticks += sum(map(int, fields[11:15]))
         return ticks / os.sysconf("SC_CLK_TCK")
+
+    def settle(self) -> None:
+        """Waits for the search that sets the watches, one round after a start or an upgrade."""
+        time.sleep(SCAN_INTERVAL)
+        for _ in range(PATIENCE):
+            before = self.cpu()
+            time.sleep(1)
+            if self.cpu() - before < 0.05:
+                return
 
     def reload(self) -> None:
         subprocess.run([self.program, "reload", "-a", self.folder / "admin"], check=True, capture_output=True,

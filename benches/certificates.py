@@ -4,7 +4,7 @@
     benches/certificates.py [--homing PROGRAM] [--only homing,rsa,10000] [--record]
 
 All is measured from outside, by handshakes and in /proc. The exit status is 1 if Homing misses a limit. A whole run of
-the release build writes its section of benches/results.md. Needs root, two CPUs, and 3 GB in /var/cache/homing.
+the release build writes its section of benches/results.md. Needs root, two CPUs, and 12 GB of memory.
 """
 
 import argparse
@@ -56,6 +56,7 @@ class Row:
 
 ROWS = [
     START := Row("start, until all are served", "{:.1f} s", 10),
+    START_CPU := Row("CPU time, until the watches are set too", "{:.1f} s"),
     MEMORY := Row("memory", "{:,.0f} MB", 100),
     IDLE := Row("idle, share of a core", "{:.2f} %", 0.5),
     RENEWED := Row("until a renewed certificate is served", "{:.0f} s", 60),
@@ -80,6 +81,8 @@ Figures = Iterator[tuple[Row, float]]
 
 def start(proxy: Homing) -> Figures:
     yield START, proxy.start_time()
+    proxy.settle()
+    yield START_CPU, proxy.cpu()
 
 
 def renewal(proxy: Homing, idle_percent: float) -> Figures:
@@ -209,7 +212,6 @@ def measure(options: argparse.Namespace, folders: list[Folder],
     columns: dict[Homing, Column] = {}
     with certificate_clients.backend() as port, contextlib.ExitStack() as stack:
         for number, (folder, column) in enumerate(found.items()):
-            folder.warm()
             with contextlib.ExitStack() as starting:
                 proxy = starting.enter_context(Homing(options.homing, number, folder, port))
                 note(proxy, column, start(proxy))
@@ -224,6 +226,7 @@ def measure(options: argparse.Namespace, folders: list[Folder],
         for proxy, column in columns.items():
             note(proxy, column, beside_stranger(proxy))
             note(proxy, column, pauses(proxy))
+            proxy.settle()
     return found, rows
 
 
@@ -253,8 +256,9 @@ def write(text: str, idle: int) -> None:
     proxy_rig.write(HEADING, [
         ("Written by `make bench-certificates`. Each proxy has one CPU. The ECDSA P-256 certificates lie in certbot's "
          "folders, and those of RSA-2048 in lego's. Each has three names and an intermediate. "
-         f"{certificate_folders.KEYS} keys repeat, in separate files. All files are in the page cache. A start ends "
-         f"when {SAMPLE} names, spread over all, have shown the right chain and serial number."),
+         f"{certificate_folders.KEYS} keys repeat, in separate files. All files are on a tmpfs. A start ends "
+         f"when {SAMPLE} names, spread over all, have shown the right chain and serial number. "
+         "`fs.inotify.max_user_watches` is three times the number of certificates, as the manual says."),
         (f"Memory (PSS) and CPU time are those of all processes. Homing idles for at least {idle} s. The CPU time of a "
          "renewal includes the handshakes that ask for it each second. The stranger keeps "
          f"{STRANGER_CONNECTIONS} ClientHellos in flight for {STRANGER_SECONDS} s. The time of another client's "
@@ -294,13 +298,14 @@ def main() -> None:
     if others:
         proxy_targets.install()
     certificate_folders.prepare_authority()
-    for folder in set(folders).union(*others.values()):
-        folder.prepare()
     certificate_servers.isolate()
+    with concurrent.futures.ProcessPoolExecutor() as pool:
+        list(pool.map(Folder.prepare, set(folders).union(*others.values())))
     proxy_upgrade.adopt_successors()
     proxy_rig.descriptors()
     os.sched_setaffinity(0, {0})
-    found, rows = measure(options, folders, others)
+    with certificate_servers.inotify_watches(3 * sum(folder.count for folder in folders)):
+        found, rows = measure(options, folders, others)
     tables = [table(found)] if found else []
     if rows:
         tables.append(figures.table(["other proxies", START.title, MEMORY.title, "a renewal, by a reload"], rows))
