@@ -51,6 +51,7 @@ fn lines_for_nginx(about: &About, asked: &Credentials) -> usize {
         host: "auth",
         path: "/",
         headers: b"",
+        escapes_utf8: false,
     };
     let request = nginx::request(server, about, asked, 1).expect("it has a password");
     request.split(|&byte| byte == b'\n').count()
