@@ -176,6 +176,8 @@ class Other(Server):
 
     def stop(self) -> None:
         """A proxy that is still reading its certificates does not react to SIGTERM."""
+        # Its master would replace a killed worker.
+        self.process.send_signal(signal.SIGSTOP)
         for pid in proxy_rig.below(self.pid) if self.process.poll() is None else ():
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
