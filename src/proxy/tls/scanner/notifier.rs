@@ -146,7 +146,10 @@ impl Notifier {
 
 impl Drop for Notifier {
     fn drop(&mut self) {
-        WATCHES.fetch_sub(self.paths.count(), Relaxed);
+        // Closing the descriptor would remove all watches in one system call, which keeps sessions off that CPU.
+        for watch in self.paths.descriptors() {
+            self.unwatch(watch);
+        }
     }
 }
 

@@ -30,8 +30,9 @@ impl Watch {
 }
 
 impl Watches {
-    pub fn count(&self) -> usize {
-        self.0.iter().filter(|watch| watch.name.is_some()).count()
+    pub fn descriptors(&self) -> Vec<WatchDescriptor> {
+        let present = self.0.iter().filter(|watch| watch.name.is_some());
+        present.map(|watch| watch.descriptor).collect()
     }
 
     pub fn path(&self, descriptor: WatchDescriptor) -> Option<&Path> {
