@@ -21,6 +21,8 @@ fn repository(path: &str) -> PathBuf {
 fn promtool(words: &[&str], input: &str) -> String {
     let mut child = Command::new("promtool")
         .args(words)
+        // With its small heap promtool would collect garbage all the time.
+        .env("GOGC", "800")
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -118,13 +120,32 @@ fn prometheus_reads_both_formats() {
     });
 }
 
+/// The `rules` without those that cannot fire, since the `suite` has none of their metrics. promtool would evaluate
+/// them at each step of each case.
+fn rules_with_input(rules: &str, suite: &str) -> String {
+    const START: &str = "      - alert: ";
+    let series = suite.split("series: '").skip(1);
+    let metrics = BTreeSet::from_iter(series.filter_map(|rest| rest.split(['{', '\'']).next()));
+    let can_fire = |rule: &&str| {
+        rule.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_')
+            .take_while(|word| *word != "annotations")
+            .any(|word| metrics.contains(word) || word.starts_with("absent"))
+    };
+    let mut parts = rules.split(START);
+    let head = parts.next();
+    Vec::from_iter(head.into_iter().chain(parts.filter(can_fire))).join(START)
+}
+
 #[test]
 fn each_alert_fires_on_its_trouble_and_on_no_other() {
     let rules = repository("dist/prometheus/homing-alerts.yml");
     let said = promtool(&["check", "rules", rules.to_str().expect("a path")], "");
     assert!(said.contains("SUCCESS"), "{said}");
-    let tests = repository("tests/interop/http/alerts.yml");
-    let tested = fs::read_to_string(&tests).expect("the tests of the rules");
+    let files =
+        fs::read_dir(repository("tests/interop/http/alerts")).expect("the tests of the rules");
+    let suites =
+        Vec::from_iter(files.map(|file| fs::read_to_string(file.unwrap().path()).unwrap()));
+    let tested = suites.concat();
     let text = fs::read_to_string(&rules).expect("the rules");
     let alerts: Vec<_> = text
         .lines()
@@ -135,7 +156,17 @@ fn each_alert_fires_on_its_trouble_and_on_no_other() {
         let fires = format!("{{alertname=\"{alert}\"}}");
         assert!(tested.contains(&fires), "{alert} fires in no test");
     }
-    promtool(&["test", "rules", tests.to_str().expect("a path")], "");
+    let dir = tempfile::tempdir().expect("a directory");
+    let tests = dir.path().join("tests.yml");
+    for suite in suites {
+        fs::write(
+            dir.path().join("homing-alerts.yml"),
+            rules_with_input(&text, &suite),
+        )
+        .expect("rules");
+        fs::write(&tests, suite.replace("../../../../dist/prometheus/", "")).expect("tests");
+        promtool(&["test", "rules", tests.to_str().expect("a path")], "");
+    }
 }
 
 /// All queries below a part of the dashboard.

@@ -9,7 +9,7 @@
 //! | `release` | version and commit, in each place that names them |
 //! | `slow` | clients that send a byte now and then, on every route, or read nothing |
 //! | `live` | moves those metrics in a ring that stay at zero while all is well |
-//! | `metrics` | gives metrics, the dashboard's queries and alert rules to promtool. `alerts.yml` has a tier that is well, and for each alert the trouble that sets it off |
+//! | `metrics` | gives metrics, the dashboard's queries and alert rules to promtool. `alerts/` has a tier that is well, and for each alert the trouble that sets it off |
 //! | `page` | clicks through the dashboard in chromium, and fails when its console complains |
 //! | `proxies` | all views of proxies without Dovecot: figures under IMAP load, the first line after each fault, `/readyz` |
 //! | `on_call` | the questions of an administrator on call, at three proxies before real Dovecots: by a command, and in chromium |
