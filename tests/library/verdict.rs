@@ -156,9 +156,16 @@ fn minutes_between_failures_do_not_flap_and_a_success_at_any_proxy_clears_them()
         let mut broken = situation(name).stage();
         let mut model = Model::before(&broken);
         broken.users.per_minute = 1;
-        assert_eq!(model.run(&broken, 360).answer, Answer::Partly, "{name}");
+        let mut answers = Vec::from_iter((0..36).map(|_| model.run(&broken, 10).answer));
+        answers.dedup();
+        assert_eq!(answers, [Answer::Yes, Answer::Partly], "{name}");
         for _ in 0..90 {
             assert_eq!(model.run(&broken, 10).answer, Answer::Partly, "{name}");
+            assert_eq!(
+                model.ask_another_proxy(&broken).answer,
+                Answer::Partly,
+                "{name}"
+            );
         }
         // Each backend has one visit in this time.
         assert_eq!(model.run(&broken.repaired(), 180).summary, "Yes");
@@ -167,14 +174,17 @@ fn minutes_between_failures_do_not_flap_and_a_success_at_any_proxy_clears_them()
 }
 
 #[test]
-fn a_passing_check_clears_only_the_port_that_it_sees() {
+fn a_passing_check_clears_a_relapse_only_at_the_port_that_it_sees() {
     for (protocols, answer) in [(&["imap"], Answer::Yes), (&["lmtp"], Answer::Partly)] {
         let mut broken = Stage::healthy();
         broken.users.protocols = protocols;
         broken.users.fate = |visit| fails_if(visit.backend == 1, Fault::BackendUnreachable);
         let mut model = Model::before(&broken);
         assert_eq!(model.run(&broken, 60).answer, Answer::Partly);
-        assert_eq!(model.run(&situation("idle").stage(), 50).answer, answer);
+        let idle = situation("idle").stage();
+        assert_eq!(model.run(&idle, 50).answer, Answer::Yes);
+        assert_eq!(model.run(&broken, 10).answer, Answer::Partly);
+        assert_eq!(model.run(&idle, 50).answer, answer);
     }
 }
 
@@ -189,11 +199,14 @@ fn the_line_counts_further_faults_and_ends_with_the_command() {
 }
 
 #[test]
-fn a_fault_clears_after_ten_minutes_though_no_user_returns() {
+fn a_fault_clears_within_a_minute_and_a_relapse_after_ten_though_no_user_returns() {
     let broken = situation("two of six users fail").stage();
     let mut model = Model::before(&broken);
     assert_eq!(model.run(&broken, 60).answer, Answer::Partly);
     let idle = situation("idle").stage();
+    let cleared = model.run(&idle, 50);
+    assert_eq!((cleared.answer, cleared.affected_users), (Answer::Yes, 0));
+    assert_eq!(model.run(&broken, 60).answer, Answer::Partly);
     assert_eq!(model.run(&idle, 550).answer, Answer::Partly);
     assert_eq!(model.run(&idle, 50).answer, Answer::Yes);
 }

@@ -1,5 +1,6 @@
 //! This proxy's part in the verdict of the tier.
 
+use super::verdict::CONTINUITY;
 use super::watched;
 use crate::DaemonHandles;
 use homing_api::verdict::{
@@ -23,7 +24,9 @@ const START_TIME: u64 = 30;
 /// Waits for the ring thread, so it is not for the admin thread.
 pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
     let view = daemon.ring_view();
-    let watched = watched::gather(daemon, view.as_ref());
+    let started = daemon.process.status().started;
+    let is_new = clock::real().0.saturating_sub(started) < START_TIME;
+    let watched = watched::gather(daemon, view.as_ref(), is_new);
     let (facts, _) = daemon.login_status_by(view);
     let config = daemon.user_table.config().current();
     let serves_dovecot = config
@@ -35,12 +38,14 @@ pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
     if facts.ring.handshaked && facts.ring.unsynced >= STALLED {
         rejections.push((Fault::Ring, facts.ring.unsynced));
     }
+    let verdict = daemon.verdict.younger_than(CONTINUITY, clock::mono());
     let evidence = ProxyEvidence {
-        standing: standing(&facts, daemon.process.status().started),
+        standing: standing(&facts, is_new),
         is_witness: !serves_mail(&config) && !serves_dovecot,
         has_fencing: facts.ring.fencing.is_some(),
         outcomes: outcomes.rows(clock::mono()),
         earlier_outcomes: outcomes.earlier_rows(clock::mono()),
+        pauses: verdict.map_or_else(Vec::new, |verdict| verdict.pauses.clone()),
         knows_clients: !outcomes.clients.is_empty(),
         checked_protocols: config
             .health_checks
@@ -57,8 +62,7 @@ pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
     evidence.fit(clock::real().0)
 }
 
-fn standing(facts: &Facts, started: u64) -> Standing {
-    let is_new = clock::real().0.saturating_sub(started) < START_TIME;
+fn standing(facts: &Facts, is_new: bool) -> Standing {
     if is_new && !facts.ring.handshaked {
         Standing::Starting
     } else if facts.ring.is_fenced() {

@@ -16,7 +16,7 @@ use homing_os::clock;
 /// A verdict of this age answers a request.
 const REUSE: Duration = Duration::from_secs(1);
 /// A verdict of this age is the previous one to the next: a fault that both have has lasted in between.
-const CONTINUITY: Duration = Duration::from_secs(20);
+pub(super) const CONTINUITY: Duration = Duration::from_secs(20);
 
 impl AdminIo {
     /// Responds to the caller `id` with the verdict, at once or when the proxies have answered.
@@ -77,7 +77,9 @@ impl AdminIo {
 /// and never learn that a proxy leaves all queries unanswered.
 fn needs_continuity(verdict: &Verdict) -> bool {
     let mut unknown = verdict.unknown_proxies.iter();
-    verdict.affected_users > 0 || unknown.any(|proxy| proxy.reason != NoAnswer::Unsupported)
+    verdict.affected_users > 0
+        || !verdict.pauses.is_empty()
+        || unknown.any(|proxy| proxy.reason != NoAnswer::Unsupported)
 }
 
 fn response(verdict: Option<&Verdict>) -> Response {

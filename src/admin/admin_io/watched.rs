@@ -13,17 +13,22 @@ use homing_core::snapshot::{BackendView, Snapshot};
 use homing_proxy::tls::certificate_set::CertificateStatus;
 use homing_proxy::tls::status::{CheckedService, FaultKind, TlsFault, TlsStatus};
 use homing_proxy::tls::watch::{CertificateInUse, Impact, Purpose};
+use homing_settings::mail::serves_mail;
 use homing_settings::mail_auth::{AuthServerAddress, MailAuth};
 use homing_settings::{Config, ConfiguredBackend};
 use homing_wire::identity::BackendId;
 
-/// Reads no file and waits for no thread.
-pub(super) fn gather(daemon: &DaemonHandles, view: Option<&RingView>) -> Watched {
+/// Reads no file and waits for no thread. `is_new`: the process has only just started.
+pub(super) fn gather(daemon: &DaemonHandles, view: Option<&RingView>, is_new: bool) -> Watched {
     let config = daemon.user_table.config().current();
     let mut watched = Watched {
         certificates: certificates(&daemon.mail.tls),
         ..Watched::default()
     };
+    let for_clients = daemon.mail.tls.certificates.load();
+    watched
+        .certificates
+        .extend(none_usable(&for_clients, &config, is_new));
     for fault in daemon.mail.tls.faults.load().iter() {
         if fault.kind == FaultKind::Tls && is_of_spare_auth_server(fault, &config) {
             let name = format!("mail_auth at {}", fault.address);
@@ -72,6 +77,23 @@ fn certificates(tls: &TlsStatus) -> Vec<WatchedCertificate> {
         .filter(has_room)
         .chain(stalled_renewals(&for_clients))
         .collect()
+}
+
+/// One entry that is an outage, if certificates are configured and clients get the self-signed one all the same.
+fn none_usable(
+    status: &CertificateStatus,
+    config: &Config,
+    is_new: bool,
+) -> Option<WatchedCertificate> {
+    let are_configured = serves_mail(config) && !config.ssl_server_cert_file.is_empty();
+    let may_be_loading = is_new && status.warnings.is_empty();
+    (are_configured && !may_be_loading && status.expires.is_none()).then(|| {
+        defective(
+            CertificateUse::Mail,
+            "ssl_server_cert_file".to_owned(),
+            "no file is usable, so clients get a self-signed certificate".to_owned(),
+        )
+    })
 }
 
 /// One entry that is a risk, if the certificates of many customers are overdue.

@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::silence::Pause;
 use crate::ring_report::NoAnswer;
 use homing_wire::identity::BackendId;
 
@@ -190,6 +191,9 @@ pub struct Verdict {
     pub proxies: Vec<Condition>,
     /// The proxies that are silent or older.
     pub unknown_proxies: Vec<UnknownProxy>,
+    /// What the next verdict needs to recognize a relapse. No view shows it.
+    #[serde(skip)]
+    pub pauses: Vec<Pause>,
 }
 
 impl Verdict {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::document::{Answer, UnknownProxy};
+use super::silence::Pause;
 use super::watched::Watched;
 use crate::ring_report::{MAX_ROW_BYTES, fitting};
 use homing_wire::identity::BackendId;
@@ -109,6 +110,8 @@ pub struct ProxyEvidence {
     pub outcomes: Vec<OutcomeRow>,
     /// For each service without a recent success: its last one, and the failures since.
     pub earlier_outcomes: Vec<OutcomeRow>,
+    /// The pauses in the proxy's current verdict. Empty if nobody monitors the tier there.
+    pub pauses: Vec<Pause>,
     /// Somebody has logged in since the last start, so the proxy can tell known clients from new ones.
     pub knows_clients: bool,
     /// The protocols of the health checks.
@@ -175,6 +178,7 @@ impl ProxyEvidence {
         keep_within(&mut self.earlier_outcomes, MAX_ROW_BYTES / 16, &mut room);
         self.thin_outcomes(&troubled);
         keep_within(&mut self.outcomes, room, &mut room);
+        keep_within(&mut self.pauses, room, &mut room);
         self
     }
 

@@ -20,7 +20,8 @@ pub fn judge(tier: &TierEvidence, previous: Option<&Verdict>) -> Option<Verdict>
     if tier.proxies.is_empty() {
         return None;
     }
-    let mut symptoms = outcomes::symptoms(tier, previous);
+    let pauses = outcomes::pauses(tier, previous);
+    let mut symptoms = outcomes::symptoms(tier, &pauses, previous);
     symptoms.extend(backends::symptoms(tier));
     symptoms.extend(tls_checks::symptoms(tier));
     symptoms.extend(proxies::symptoms(tier));
@@ -60,6 +61,7 @@ pub fn judge(tier: &TierEvidence, previous: Option<&Verdict>) -> Option<Verdict>
         proxies: conditions(&symptoms, CulpritKind::Proxy, worst),
         findings,
         unknown_proxies,
+        pauses,
     })
 }
 

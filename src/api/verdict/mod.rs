@@ -33,6 +33,7 @@ pub use evidence::{
     BackendEvidence, BackendUse, CheckResult, ProxyEvidence, ProxyWarning, Standing, TierEvidence,
 };
 pub use judge::judge;
+pub use silence::Pause;
 pub use watched::{
     CertificateUse, CheckedService, FailureKind, TlsCheckFailure, Watched, WatchedCertificate,
 };

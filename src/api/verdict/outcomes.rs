@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::document::{Answer, Verdict};
 use super::evidence::TierEvidence;
-use super::silence::{Silences, awaits_success};
+use super::silence::{self, Pause, Silences, awaits_success};
 use super::symptom::{Place, Symptom};
 use super::unproven::{SignsOfLife, is_independent_of_name};
 use homing_mail::routed::RoutedProtocol;
@@ -45,7 +45,7 @@ struct Scope<'a> {
     place: Place<'a>,
     protocol: &'a str,
     rows: Vec<Reported<'a>>,
-    /// Failures count for this many seconds, since nobody was served meanwhile. Zero where users are served.
+    /// For how many seconds nobody was served. Zero where users are served.
     silence: u64,
 }
 
@@ -59,8 +59,22 @@ struct Tally<'a> {
     active: u64,
 }
 
+/// The faults that have paused. What any proxy has noticed counts, so that all give the same verdict.
+pub(super) fn pauses(tier: &TierEvidence, previous: Option<&Verdict>) -> Vec<Pause> {
+    let rows = scopes(tier)
+        .filter(|scope| scope.silence > 0)
+        .flat_map(|Scope { place, rows, .. }| rows.into_iter().map(move |(_, row)| (place, row)));
+    let own = previous.into_iter().flat_map(|verdict| &verdict.pauses);
+    let reported = tier.proxies.iter().flat_map(|(_, proxy)| &proxy.pauses);
+    silence::pauses(rows, own.chain(reported))
+}
+
 /// The faults that users have met.
-pub(super) fn symptoms<'a>(tier: &'a TierEvidence, previous: Option<&Verdict>) -> Vec<Symptom<'a>> {
+pub(super) fn symptoms<'a>(
+    tier: &'a TierEvidence,
+    pauses: &[Pause],
+    previous: Option<&Verdict>,
+) -> Vec<Symptom<'a>> {
     let last_served = last_served(tier);
     let signs = SignsOfLife::of(tier);
     // An outage that began before all proxies did leaves them no chance to learn of any client.
@@ -73,9 +87,11 @@ pub(super) fn symptoms<'a>(tier: &'a TierEvidence, previous: Option<&Verdict>) -
     let mut lone_users = BTreeMap::<Fault, Vec<Symptom<'a>>>::new();
     for scope in scopes(tier) {
         for fault in scope.faults() {
+            let is_cleared = pauses.iter().any(|pause| pause.clears(scope.place, fault));
+            let hold = if is_cleared { 0 } else { scope.silence };
             let paths = scope.broken_paths(fault);
             for scope in paths.iter().chain(paths.is_empty().then_some(&scope)) {
-                let tally = |proof| scope.tally(fault, proof, &last_served, tier.now);
+                let tally = |proof| scope.tally(fault, proof, hold, &last_served, tier.now);
                 let with_unknown =
                     signs.counts_unknown_names(scope.place, fault, scope.duration(fault));
                 let loosest = if with_unknown {
@@ -285,10 +301,12 @@ impl<'a> Scope<'a> {
         failing.into_iter().map(of_proxy).collect()
     }
 
+    /// Counts the users with the `fault`. A failure counts for at least `hold` seconds, unless its user has recovered.
     fn tally(
         &self,
         fault: Fault,
         proof: Proof,
+        hold: u64,
         last_served: &LastServed<'a>,
         now: u64,
     ) -> Tally<'a> {
@@ -308,9 +326,8 @@ impl<'a> Scope<'a> {
                 .get(&(self.protocol, user))
                 .is_some_and(|served| *served < age)
         };
-        let failing = failed.filter(|user, age| {
-            age < HOLD || age < period.max(self.silence) && !has_recovered(user, age)
-        });
+        let failing = failed
+            .filter(|user, age| age < HOLD || age < period.max(hold) && !has_recovered(user, age));
         let served = served.within(period);
         let stops_logins = !is_delivery(self.protocol)
             && fault != Fault::Slow

@@ -1,11 +1,69 @@
-//! The rules for a backend or proxy that has not served anybody since its last failures. Silence is no repair.
+//! The rules for a backend or proxy that has not served anybody since its last failures.
+//!
+//! The first silence counts as a repair. A fault that returns after it has relapsed, and lasts through further silence.
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+
+use super::document::Culprit;
 use super::evidence::{BackendUse, CheckResult, ProxyEvidence, TierEvidence};
 use super::outcomes::is_delivery;
 use super::symptom::Place;
 use homing_wire::outcomes::{Fault, OutcomeRow, UserOutcome, WINDOW};
+
+/// A fault whose failures have stopped for [`WINDOW`], at a backend or proxy that has served nobody since.
+///
+/// Outcomes have only the last failure of each user, so each verdict hands its pauses to the next.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Pause {
+    culprit: Culprit,
+    fault: Fault,
+    /// A user has failed again after the pause.
+    has_relapsed: bool,
+}
+
+impl Pause {
+    /// Whether the `fault` at `place` counts as repaired, although no success has shown that.
+    pub(super) fn clears(&self, place: Place<'_>, fault: Fault) -> bool {
+        !self.has_relapsed && self.fault == fault && place.culprit().as_ref() == Some(&self.culprit)
+    }
+}
+
+/// The pauses now, given the `rows` of all places where nobody is served, and the `earlier` pauses.
+///
+/// A failure that a stranger may have caused is no relapse.
+pub(super) fn pauses<'a>(
+    rows: impl Iterator<Item = (Place<'a>, &'a OutcomeRow)>,
+    earlier: impl Iterator<Item = &'a Pause>,
+) -> Vec<Pause> {
+    let mut relapsed = BTreeMap::<_, bool>::new();
+    for pause in earlier {
+        *relapsed
+            .entry((pause.culprit.clone(), pause.fault))
+            .or_default() |= pause.has_relapsed;
+    }
+    let mut failing = BTreeMap::<_, bool>::new();
+    for (place, row) in rows {
+        if let (Some(culprit), UserOutcome::Failed(fault)) = (place.culprit(), row.outcome) {
+            *failing.entry((culprit, fault)).or_default() |= !row.users.within(WINDOW).is_empty();
+        }
+    }
+    let pauses = failing.into_iter().filter_map(|(key, is_failing)| {
+        let has_relapsed = match relapsed.get(&key) {
+            Some(had_relapsed) => *had_relapsed || is_failing,
+            None if is_failing => return None,
+            None => false,
+        };
+        let (culprit, fault) = key;
+        Some(Pause {
+            culprit,
+            fault,
+            has_relapsed,
+        })
+    });
+    pauses.collect()
+}
 
 /// The seconds since the last success at each place, for deliveries (`true`) and for logins.
 ///
@@ -45,7 +103,7 @@ impl<'a> Silences<'a> {
     }
 }
 
-/// Whether nothing but a success can show the repair of an earlier failure, which `reporter` has seen.
+/// Whether nothing but a success can prove the repair of an earlier failure, which `reporter` has seen.
 pub(super) fn awaits_success(row: &OutcomeRow, reporter: &ProxyEvidence) -> bool {
     let backend = || {
         reporter

@@ -840,4 +840,50 @@ pub static SITUATIONS: &[Situation] = &[
             stage.users.fate = |_| Some(Failed(Fault::Auth));
         },
     ),
+    harmless("backend repaired, and no user returns", |stage| {
+        stage.history = &[("backend fails logins", 120), ("idle", 45)];
+        stage.users.fate = |_| None;
+    }),
+    harmless("disk repaired, and no mail comes", |stage| {
+        stage.history = &[("full disk", 120), ("idle", 45)];
+        stage.users.fate = |_| None;
+    }),
+    harmless("auth server repaired, and no user returns", |stage| {
+        stage.history = &[("dead auth server", 120), ("idle", 45)];
+        stage.users.fate = |_| None;
+    }),
+    fault(
+        "the same users fail again after minutes",
+        Partly,
+        Cause::LoginsFail,
+        Backend(1),
+        |stage| {
+            stage.history = &[
+                ("backend fails logins", 45),
+                ("idle", 180),
+                ("backend fails logins", 45),
+                ("idle", 180),
+            ];
+            stage.users.fate = |_| None;
+        },
+    ),
+    harmless("a second outage after a success is no relapse", |stage| {
+        stage.history = &[
+            ("full disk", 30),
+            ("idle", 60),
+            ("healthy", 5),
+            ("full disk", 30),
+            ("idle", 45),
+        ];
+        stage.users.fate = |_| None;
+    }),
+    harmless("a stranger causes no relapse", |stage| {
+        stage.history = &[
+            ("backend fails logins", 30),
+            ("idle", 60),
+            ("real names with odd passwords upset the passdb", 10),
+            ("idle", 45),
+        ];
+        stage.users.fate = |_| None;
+    }),
 ];

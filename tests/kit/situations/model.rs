@@ -72,6 +72,8 @@ pub struct Stage {
     /// The proxies are upgraded at [`ONSET`].
     pub is_upgraded: bool,
     pub username_hash: &'static str,
+    /// The situations between [`ONSET`] and this one, each with its seconds.
+    pub history: &'static [(&'static str, u64)],
 }
 
 impl Stage {
@@ -103,6 +105,7 @@ impl Stage {
             is_new: false,
             is_upgraded: false,
             username_hash: "%Lu",
+            history: &[],
         }
     }
 
@@ -222,7 +225,7 @@ pub struct Model {
 }
 
 impl Model {
-    /// A tier that has been well until [`ONSET`].
+    /// A tier that has been well until [`ONSET`], and has then gone through the history of the `stage`.
     pub fn before(stage: &Stage) -> Model {
         let mut model = Model {
             now: ONSET - 60,
@@ -239,6 +242,9 @@ impl Model {
         if stage.is_upgraded {
             model.logs = model.logs.each_ref().map(upgraded);
         }
+        for &(name, seconds) in stage.history {
+            model.run(&super::situation(name).stage(), seconds);
+        }
         model
     }
 
@@ -254,6 +260,15 @@ impl Model {
         self.previous
             .insert(verdict.expect("a proxy answers"))
             .clone()
+    }
+
+    /// The verdict of a proxy that has never been asked. [`Model::run`] asks the first proxy.
+    pub fn ask_another_proxy(&self, stage: &Stage) -> Verdict {
+        let mut tier = self.evidence(stage);
+        if let Some(previous) = &self.previous {
+            tier.proxies[0].1.pauses.clone_from(&previous.pauses);
+        }
+        judge(&tier, None).expect("a proxy answers")
     }
 
     fn serve(&self, crowd: &Crowd, stage: &Stage) {
