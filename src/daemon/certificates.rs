@@ -19,6 +19,7 @@ use homing_os::wiping_allocator::release_free_memory;
 use homing_proxy::certificate_files::{self, Content};
 use homing_proxy::certificates::Certificates;
 use homing_proxy::tls::scanner::{self, Feed};
+use homing_proxy::tls::status::ScannerFault;
 use homing_proxy::{MailProxy, MailThreads};
 use homing_settings::mail::serves_mail;
 use homing_settings::{Certificate, Config};
@@ -156,9 +157,8 @@ impl CertificateLoader {
             silent_pauses = if has_news { 0 } else { silent_pauses + 1 };
             if self.feed.is_some() && silent_pauses >= MAX_SILENT_PAUSES {
                 silent_pauses = 0;
-                tracing::error!(
-                    "renewed certificates are not noticed: the file system of ssl_server_cert_file does not respond"
-                );
+                tracing::error!("{}", ScannerFault::Hung);
+                proxy.tls.scanner_fault.store(Some(ScannerFault::Hung));
             }
             match files.recv_timeout(if self.feed.is_some() {
                 Duration::ZERO
@@ -167,16 +167,24 @@ impl CertificateLoader {
             }) {
                 Err(RecvTimeoutError::Disconnected) => return,
                 Ok(first) if !self.has_scanner() => {
-                    self.take_files(files.try_iter().last().unwrap_or(first))
+                    self.take_files(files.try_iter().last().unwrap_or(first));
+                    proxy.tls.scanner_fault.store(None);
                 }
                 // With a scanner, files are the answer to a question of the process before this one.
                 Ok(_) | Err(RecvTimeoutError::Timeout) => {}
             }
-            if let Some(feed) = self.feed.as_mut().filter(|_| has_news)
-                && let Err(error) = self.certificates.receive(feed)
-            {
-                log_failure(&error);
-                self.feed.take_if(|_| error.kind() != ErrorKind::TimedOut);
+            if let Some(feed) = self.feed.as_mut().filter(|_| has_news) {
+                let error = self
+                    .certificates
+                    .receive(feed)
+                    .inspect_err(log_failure)
+                    .err();
+                let fault = error.map(|error| match error.kind() {
+                    ErrorKind::TimedOut => ScannerFault::Hung,
+                    _ => ScannerFault::Ended,
+                });
+                proxy.tls.scanner_fault.store(fault);
+                self.feed.take_if(|_| fault == Some(ScannerFault::Ended));
             }
             self.certificates.conclude();
             self.certificates.publish(&proxy.tls);

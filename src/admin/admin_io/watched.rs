@@ -76,6 +76,13 @@ fn certificates(tls: &TlsStatus) -> Vec<WatchedCertificate> {
         .chain(in_use.iter().flat_map(of_expiry))
         .filter(has_room)
         .chain(stalled_renewals(&for_clients))
+        .chain(tls.scanner_fault.load().map(|fault| {
+            defective(
+                CertificateUse::Internal,
+                "mail certificates".to_owned(),
+                fault.to_string(),
+            )
+        }))
         .collect()
 }
 

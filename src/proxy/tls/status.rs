@@ -3,6 +3,7 @@
 use std::fmt;
 
 use arc_swap::ArcSwap;
+use crossbeam::atomic::AtomicCell;
 use homing_core::Wall;
 use homing_mail::Protocol;
 use homing_wire::identity::BackendService;
@@ -92,11 +93,28 @@ impl fmt::Display for TlsFault {
     }
 }
 
+/// Why the scanner reports no changes of certificates. Clients still get those that were read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ScannerFault {
+    /// The scanner is silent, and may go on.
+    #[error(
+        "renewed certificates are not noticed: the file system of ssl_server_cert_file does not respond"
+    )]
+    Hung,
+    /// The scanner's stream is closed or damaged.
+    #[error(
+        "renewed certificates are not noticed: the keeper process no longer reports them: restart Homing"
+    )]
+    Ended,
+}
+
 /// The results of the last checks of files and servers, for threads that may not wait for either.
 #[derive(Default)]
 pub struct TlsStatus {
     /// The certificates that the proxy presents to clients.
     pub certificates: ArcSwap<CertificateStatus>,
+    /// Why changes of the certificates for clients are not noticed. `None`: they are.
+    pub scanner_fault: AtomicCell<Option<ScannerFault>>,
     /// The CRLs for the certificates of clients.
     pub crls: ArcSwap<CrlStatus>,
     /// The expiry of each certificate that the process serves, trusts or is shown.

@@ -104,6 +104,14 @@ impl Line {
         self.main.as_raw().cast_unsigned()
     }
 
+    /// Ask before any upgrade: the keeper is a child of the first main process, and ours once that has ended.
+    pub fn keeper(&self) -> u32 {
+        let children = format!("/proc/{0}/task/{0}/children", self.main());
+        let children = std::fs::read_to_string(children).unwrap();
+        let first = children.split_whitespace().next().expect("a keeper");
+        first.parse().unwrap()
+    }
+
     pub fn log(&self) -> String {
         String::from_utf8(std::fs::read(self.site.path("log")).unwrap()).unwrap()
     }

@@ -4,6 +4,8 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use tempfile::TempDir;
 
 use crate::process::rig::stage::{http, lone, lone_site, open_to_all, order};
@@ -149,6 +151,7 @@ fn renewals_are_served_and_a_bad_one_leaves_the_good_key_that_was_never_loaded()
     let hoster = Hoster::new();
     let good = hoster.issue("kept.example");
     let mut line = hoster.start();
+    let keeper = Pid::from_raw(line.keeper().cast_signed());
     // The changed key never fits the certificate beside it, whenever the files are read.
     hoster.damage_key("kept.example");
     let renewed = hoster.issue("second1.example");
@@ -168,4 +171,10 @@ fn renewals_are_served_and_a_bad_one_leaves_the_good_key_that_was_never_loaded()
     assert!(hoster.shown("kept.example") == good);
     line.upgrade();
     assert!(hoster.shown("new.example") == new);
+
+    kill(keeper, Signal::SIGKILL).unwrap();
+    let warning = "renewed certificates are not noticed";
+    wait_until(warning, || {
+        order(&line.site, &["status"]).1.contains(warning)
+    });
 }

@@ -75,7 +75,7 @@ fn backends_stay_as_operators_have_made_them() {
 fn the_keeper_goes_on_and_ends_with_the_last_process() {
     let mut line = Line::start(Site::new());
     EchoAuth::spawn(&line.site.path("auth-login"), false);
-    let keeper = keeper(&line);
+    let keeper = line.keeper();
     for _ in 0..2 {
         line.upgrade();
         fs::remove_file(line.login()).unwrap();
@@ -95,16 +95,6 @@ fn the_keeper_goes_on_and_ends_with_the_last_process() {
     wait_until("everything is removed", || {
         !line.login().exists() && !line.site.path("notify-fifo").exists()
     });
-}
-
-/// The keeper: a child of the first main process, and ours once that has ended.
-fn keeper(line: &Line) -> u32 {
-    let children = format!("/proc/{0}/task/{0}/children", line.main());
-    let children = fs::read_to_string(children).unwrap();
-    let mut all = children
-        .split_whitespace()
-        .filter_map(|pid| pid.parse().ok());
-    all.next().expect("a keeper")
 }
 
 #[cfg(feature = "interop")]
@@ -166,7 +156,7 @@ os.execve(command[0], command, os.environ | names)
         fs::set_permissions(&socket, std::os::unix::fs::PermissionsExt::from_mode(0o666)).unwrap();
         let mut client = Peer::login(&line.login());
         assert!(host(&client.ask(1, "user=ann|proxy")).is_some());
-        let keeper = keeper(&line);
+        let keeper = line.keeper();
         line.upgrade();
         let uid = |pid: u32| {
             wait_for("its status", || {
