@@ -2,7 +2,7 @@
 //!
 //! Only files as ACME clients write them are understood. [`Chain::of`] judges all others, and names their faults.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -105,7 +105,7 @@ impl From<&Chain> for Outline {
 #[derive(Debug, Default)]
 pub struct Skimmer {
     /// By the text of their PEM block.
-    intermediates: HashMap<Vec<u8>, Arc<CertificateFacts>>,
+    intermediates: BTreeMap<Vec<u8>, Arc<CertificateFacts>>,
     issuers: IssuerNames,
 }
 
@@ -113,14 +113,15 @@ impl Skimmer {
     /// Takes the contents of both files. `None`: they are unusual, or the key does not contain the certificate's
     /// public key. Damage elsewhere in the key shows only when it is loaded.
     pub fn outline(&mut self, cert: &[u8], key: &[u8]) -> Option<Outline> {
-        let mut certificates = blocks(cert, "CERTIFICATE")?.into_iter();
+        let mut certificates = blocks(cert, b"CERTIFICATE")?.into_iter();
         let der = decode(certificates.next()?)?;
         let leaf = leaf_facts(&der, &mut self.issuers)?;
         let kind = key_kind(&leaf.public_key)?;
-        if !contains_public_key(blocks(key, "PRIVATE KEY")?.first()?, &leaf.public_key) {
+        if !contains_public_key(blocks(key, b"PRIVATE KEY")?.first()?, &leaf.public_key) {
             return None;
         }
-        let mut path = vec![Arc::new(leaf)];
+        let mut path = Vec::with_capacity(1 + certificates.len());
+        path.push(Arc::new(leaf));
         for body in certificates {
             let issuer = self.intermediate(body)?;
             let last = path.last()?;
@@ -136,8 +137,8 @@ impl Skimmer {
         })
     }
 
-    fn intermediate(&mut self, body: &str) -> Option<Arc<CertificateFacts>> {
-        if let Some(known) = self.intermediates.get(body.as_bytes()) {
+    fn intermediate(&mut self, body: &[u8]) -> Option<Arc<CertificateFacts>> {
+        if let Some(known) = self.intermediates.get(body) {
             return Some(Arc::clone(known));
         }
         if self.intermediates.len() >= MAX_INTERMEDIATES {
@@ -151,7 +152,7 @@ impl Skimmer {
 
 /// The [`name_text`] of issuers, by their DER.
 #[derive(Debug, Default)]
-struct IssuerNames(HashMap<Vec<u8>, String>);
+struct IssuerNames(BTreeMap<Vec<u8>, String>);
 
 impl IssuerNames {
     fn text(&mut self, der: &[u8]) -> Option<String> {
@@ -170,7 +171,7 @@ impl IssuerNames {
 /// A distinguished name as [`Name`] displays it. That searches all known OIDs, which a lone host name does not need.
 fn name_text(der: &[u8]) -> Option<String> {
     match lone_host_name(der) {
-        Some(host) => Some(format!("CN={host}")),
+        Some(host) => Some(["CN=", host].concat()),
         None => Some(Name::from_der(der).ok()?.to_string()),
     }
 }
@@ -190,25 +191,23 @@ fn lone_host_name(der: &[u8]) -> Option<&str> {
 
 fn host_names(der: &CertificateDer<'_>) -> Option<String> {
     let certificate = webpki::EndEntityCert::try_from(der).ok()?;
-    Some(
-        Vec::from_iter(certificate.valid_dns_names())
-            .join(" ")
-            .to_lowercase(),
-    )
+    let mut names = Vec::from_iter(certificate.valid_dns_names()).join(" ");
+    names.make_ascii_lowercase();
+    Some(names)
 }
 
 /// The bodies of the PEM blocks whose label ends with `wanted`. `None`: the file has anything but complete blocks.
-fn blocks<'f>(file: &'f [u8], wanted: &str) -> Option<Vec<&'f str>> {
-    let until_dashes = |text: &'f str| {
-        let (before, rest) = text.split_at(memchr::memchr(b'-', text.as_bytes())?);
-        Some((before, rest.strip_prefix("-----")?))
+fn blocks<'f>(file: &'f [u8], wanted: &[u8]) -> Option<Vec<&'f [u8]>> {
+    let until_dashes = |text: &'f [u8]| {
+        let (before, rest) = text.split_at(memchr::memchr(b'-', text)?);
+        Some((before, rest.strip_prefix(b"-----")?))
     };
-    let mut text = str::from_utf8(file).ok()?.trim_ascii_start();
+    let mut text = file.trim_ascii_start();
     let mut bodies = Vec::new();
     while !text.is_empty() {
-        let (label, rest) = until_dashes(text.strip_prefix("-----BEGIN ")?)?;
+        let (label, rest) = until_dashes(text.strip_prefix(b"-----BEGIN ")?)?;
         let (body, rest) = until_dashes(rest)?;
-        text = until_dashes(rest.strip_prefix("END ")?)?
+        text = until_dashes(rest.strip_prefix(b"END ")?)?
             .1
             .trim_ascii_start();
         if label.ends_with(wanted) {
@@ -219,9 +218,13 @@ fn blocks<'f>(file: &'f [u8], wanted: &str) -> Option<Vec<&'f str>> {
 }
 
 /// Only for certificates: the time depends on the content.
-fn decode(body: &str) -> Option<CertificateDer<'static>> {
-    let mut joined = String::with_capacity(body.len());
-    joined.extend(body.lines());
+fn decode(body: &[u8]) -> Option<CertificateDer<'static>> {
+    let mut joined = Vec::with_capacity(body.len());
+    let mut start = 0;
+    for end in memchr::memchr2_iter(b'\r', b'\n', body).chain([body.len()]) {
+        joined.extend_from_slice(&body[start..end]);
+        start = end + 1;
+    }
     BASE64_STANDARD
         .decode(joined)
         .ok()
@@ -230,7 +233,8 @@ fn decode(body: &str) -> Option<CertificateDer<'static>> {
 
 /// As [`CertificateFacts::of`], but decodes only the fields that count.
 fn leaf_facts(der: &[u8], issuers: &mut IssuerNames) -> Option<CertificateFacts> {
-    let fields = Vec::from_iter(values(content(values(content(der)).next()?)));
+    let mut fields = Vec::with_capacity(8);
+    fields.extend(values(content(values(content(der)).next()?)));
     let [
         _version,
         _serial,
@@ -291,13 +295,13 @@ fn key_kind(public_key: &[u8]) -> Option<KeyKind> {
 }
 
 /// Whether the base64 `body` of a private key has 18 bytes of this modulus or point. The secret is never decoded.
-fn contains_public_key(body: &str, public_key: &[u8]) -> bool {
+fn contains_public_key(body: &[u8], public_key: &[u8]) -> bool {
     // The three alignments of base64, each at two places: a line break splits at most one. RSA's exponent is behind.
     const OFFSETS: [usize; 6] = [0, 1, 2, 18, 19, 20];
     public_key.last_chunk::<48>().is_some_and(|tail| {
         OFFSETS.into_iter().any(|offset| {
             let piece = BASE64_STANDARD.encode(&tail[offset..][..18]);
-            find(body.as_bytes(), piece.as_bytes()).is_some()
+            find(body, piece.as_bytes()).is_some()
         })
     })
 }

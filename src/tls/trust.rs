@@ -1,11 +1,11 @@
 //! Which servers TLS is begun with, as their client, and the files that say so.
 
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io::{self, Read as _};
 use std::path::Path;
 use std::sync::Arc;
 
-use homing_wire::wiping::Secret;
+use homing_wire::wiping::{Secret, make_room};
 use rustls::ClientConfig;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::CertificateDer;
@@ -51,23 +51,36 @@ pub fn read_secret(file: &Path) -> Result<Secret, TrustFileError> {
 /// # Errors
 /// The file cannot be read, or is too long.
 pub fn read_bytes(file: &Path, limit: usize) -> Result<Secret, TrustFileError> {
-    read_opened(File::open(file)?, limit)
+    let file = File::open(file)?;
+    read_opened(&file, &file.metadata()?, limit)
 }
 
-/// As [`read_bytes`], for a file that is open.
+/// As [`read_bytes`], for an open file whose metadata are `about`.
 ///
 /// # Errors
 /// The file cannot be read, or has more than `limit` bytes.
-pub fn read_opened(file: File, limit: usize) -> Result<Secret, TrustFileError> {
-    let about = file.metadata()?;
-    let size = match about.is_file() {
-        true => about.len().min(limit as u64) as usize,
-        // A FIFO does not say it.
-        false => limit,
-    };
-    // With room for all of it at once: a vector that grows leaves copies of a key behind.
-    let mut bytes = Secret::new(Vec::with_capacity(size + 1024));
-    file.take(limit as u64 + 1).read_to_end(&mut bytes)?;
+pub fn read_opened(
+    mut file: &File,
+    about: &Metadata,
+    limit: usize,
+) -> Result<Secret, TrustFileError> {
+    let mut bytes = Secret::default();
+    if about.is_file() && about.len() <= limit as u64 {
+        // The spare byte shows the end of the file without a second read.
+        bytes.resize(about.len() as usize + 1, 0);
+        let length = match file.read(&mut bytes) {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => None,
+            result => Some(result?),
+        };
+        bytes.truncate(length.unwrap_or(0));
+        if length == Some(about.len() as usize) {
+            return Ok(bytes);
+        }
+    }
+    // A FIFO, or a file that is being written. A vector that grows by itself would leave copies of a key behind.
+    let rest = limit + 1 - bytes.len();
+    make_room(&mut bytes, rest);
+    file.take(rest as u64).read_to_end(&mut bytes)?;
     if bytes.len() > limit {
         return Err(TrustFileError::TooLong(limit));
     }

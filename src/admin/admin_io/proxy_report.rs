@@ -104,12 +104,12 @@ fn certificates(daemon: &DaemonHandles) -> Vec<CertificateRow> {
     let watched = daemon.mail.tls.watch.list();
     let status = daemon.mail.tls.certificates.load();
     let of_site = Vec::from_iter(watched.iter().filter(is_of_site));
-    let others = status.files.iter().filter(|one| !of_site.contains(one));
+    let others = status.files().filter(|one| !of_site.contains(&one));
     of_site
         .iter()
         .copied()
-        .chain(others)
         .map(certificate_row)
+        .chain(others.map(|one| certificate_row(&one)))
         .collect()
 }
 

@@ -107,8 +107,7 @@ fn none_usable(
 fn stalled_renewals(status: &CertificateStatus) -> Option<WatchedCertificate> {
     let overdue = status.stalled_renewals?;
     let first = status
-        .files
-        .iter()
+        .files()
         .find(|file| file.impact == Impact::Customer)?;
     Some(WatchedCertificate {
         used_for: CertificateUse::Internal,

@@ -142,7 +142,7 @@ pub(super) fn load_certificates(
         ))
     })?;
     if is_current {
-        loader.certificates.settle();
+        loader.certificates.settle(clock::wall());
         check(&loader.certificates.set().read())?;
     }
     loader.certificates.conclude();

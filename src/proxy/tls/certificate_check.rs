@@ -8,7 +8,7 @@ use homing_tls::skim::{Outline, Skimmer};
 use parking_lot::Mutex;
 
 use crate::tls::certificate_files::{are_few, read};
-use crate::tls::certificate_set::{CertificateSet, ChainJudge, Place};
+use crate::tls::certificate_set::{CertificateSet, ChainJudge, Place, Survey};
 use crate::tls::keys::Key;
 
 /// How much of each pair of files is checked.
@@ -58,6 +58,6 @@ pub fn check(pairs: &[Certificate], depth: Depth) -> CertificateSet {
         work();
     });
     let mut set = set.into_inner();
-    set.use_fallbacks(set.find_fallbacks(now));
+    set.use_survey(Survey::of(&set, now));
     set
 }

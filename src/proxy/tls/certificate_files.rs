@@ -267,13 +267,10 @@ fn read_pair(
     };
     let read = |file: &Path, metadata: &mut Option<Metadata>| {
         let opened = File::options().read(true).custom_flags(flags).open(file);
-        *metadata = opened
-            .as_ref()
-            .ok()
-            .and_then(|opened| opened.metadata().ok());
-        let bytes = opened
-            .map_err(TrustFileError::from)
-            .and_then(|opened| trust::read_opened(opened, trust::MAX_PEM));
+        let bytes = opened.map_err(TrustFileError::from).and_then(|opened| {
+            let about = metadata.insert(opened.metadata()?);
+            trust::read_opened(&opened, about, trust::MAX_PEM)
+        });
         bytes.map_err(|error| Unreadable {
             sentence: match error {
                 TrustFileError::Io(error) => format!("{}: {error}", file.display()),
@@ -284,7 +281,15 @@ fn read_pair(
     };
     let cert = read(&pair.cert, &mut metadata[0])?;
     let key = read(&pair.key, &mut metadata[1])?;
-    Ok((cert.to_vec(), key.to_vec()))
+    Ok((fitted(cert), fitted(key)))
+}
+
+/// Copies the bytes only if they have much spare room, as those of a FIFO do. [`Content`] wipes the result.
+fn fitted(mut bytes: Secret) -> Vec<u8> {
+    match bytes.capacity() > 2 * bytes.len() {
+        true => bytes.to_vec(),
+        false => std::mem::take(&mut bytes),
+    }
 }
 
 /// The pairs that a pattern stands for, with one beyond the limit; a pair without a pattern is itself.

@@ -3,8 +3,10 @@
 //! A `*` matches any part of one file or folder name. The first `*` of the key's path stands for the same text as the
 //! first of the certificate's, and so on. Further ones in the key's path repeat the last text.
 
-use std::fs::{self, ReadDir};
+use std::ffi::OsStr;
+use std::fs::{self, DirEntry, ReadDir};
 use std::io::{self, ErrorKind};
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use homing_settings::Certificate;
@@ -14,6 +16,12 @@ const ECDSA_FOLDER_SUFFIX: &str = "_ecc";
 
 /// lego stores the CA's certificate beside each `NAME.crt`, under a name with this ending.
 const ISSUER_SUFFIX: &str = ".issuer.crt";
+
+/// Room for a path that is built, so that it seldom has to grow.
+const USUAL_PATH: usize = 128;
+
+/// A folder is lego's once this many files with [`ISSUER_SUFFIX`] have had no key.
+const ISSUERS_OF_LEGO: usize = 256;
 
 /// A pair of paths from the settings that stands for any number of certificates with their keys.
 #[derive(Clone, Debug)]
@@ -55,6 +63,14 @@ impl Pattern {
         self.walk_from(self.root())
     }
 
+    /// As [`Pattern::walk`], but in a large folder of lego it takes each `*.issuer.crt` for a CA's, and seeks no key.
+    pub fn walk_quickly(&self) -> Walk {
+        Walk {
+            issuer_checks: ISSUERS_OF_LEGO,
+            ..self.walk()
+        }
+    }
+
     /// Searches only at or below `path`. Finds nothing if no certificate of the pattern can be there.
     pub fn walk_from(&self, path: &Path) -> Walk {
         let matched = self.cert.match_start(path);
@@ -62,6 +78,7 @@ impl Pattern {
         Walk {
             pattern: self.clone(),
             steps: Vec::from_iter(first),
+            issuer_checks: usize::MAX,
         }
     }
 }
@@ -69,6 +86,22 @@ impl Pattern {
 /// Whether nothing at all is at `path`. A dangling link or a file behind a closed folder is a fault, and not absent.
 pub fn is_absent(path: &Path) -> bool {
     fs::symlink_metadata(path).is_err_and(|error| means_absent(&error))
+}
+
+/// As [`Path::strip_prefix`], but quick for a path that was made by appending names to `root`.
+pub(super) fn strip_root<'p>(path: &'p Path, root: &Path) -> Option<&'p Path> {
+    match path
+        .as_os_str()
+        .as_bytes()
+        .strip_prefix(root.as_os_str().as_bytes())
+    {
+        Some([b'/', rest @ ..])
+            if root.has_root() && rest.first().is_some_and(u8::is_ascii_alphanumeric) =>
+        {
+            Some(Path::new(OsStr::from_bytes(rest)))
+        }
+        _ => path.strip_prefix(root).ok(),
+    }
 }
 
 fn means_absent(error: &io::Error) -> bool {
@@ -92,6 +125,8 @@ pub enum Found {
 pub struct Walk {
     pattern: Pattern,
     steps: Vec<Step>,
+    /// After this many more issuers without a key, the name alone tells an issuer.
+    issuer_checks: usize,
 }
 
 /// Work that is left for a path, with the number of its names below the root.
@@ -123,12 +158,15 @@ impl Iterator for Walk {
 impl Walk {
     fn visit(&mut self, path: PathBuf, depth: usize) -> Option<Found> {
         let step = match self.pattern.cert.names.get(depth) {
-            Some(Name::Literal(name)) => Step::Visit(path.join(name), depth + 1),
+            Some(Name::Literal(name)) => Step::Visit(joined(&path, name), depth + 1),
             Some(Name::Star { .. }) => Step::Open(path.clone(), depth),
             None => {
-                let pair = self.pattern.pair_of(&path)?;
-                let is_issuer = path.to_str()?.ends_with(ISSUER_SUFFIX) && is_absent(&pair.key);
-                return (!is_issuer).then_some(Found::Pair(pair));
+                let key = self.pattern.key.fill(&self.pattern.cert.captures(&path)?);
+                if path.to_str()?.ends_with(ISSUER_SUFFIX) && is_absent(&key) {
+                    self.issuer_checks = self.issuer_checks.saturating_sub(1);
+                    return None;
+                }
+                return Some(Found::Pair(Certificate { cert: path, key }));
             }
         };
         self.steps.push(step);
@@ -149,15 +187,31 @@ impl Walk {
             Ok(entry) => entry,
             Err(error) => return Some(Found::Unreadable(folder, error)),
         };
+        let next = self.step_to(&entry, &folder, depth);
         self.steps.push(Step::List(folder, depth, entries));
-        let names = &self.pattern.cert.names;
-        names.get(depth)?.capture(entry.file_name().to_str()?)?;
-        let is_last = depth + 1 == names.len();
-        if is_last || !entry.file_type().is_ok_and(|kind| kind.is_file()) {
-            self.steps.push(Step::Visit(entry.path(), depth + 1));
-        }
+        self.steps.extend(next);
         None
     }
+
+    /// `None`: no certificate is at or below this entry of `folder`.
+    fn step_to(&self, entry: &DirEntry, folder: &Path, depth: usize) -> Option<Step> {
+        let names = &self.pattern.cert.names;
+        let name = entry.file_name().into_string().ok()?;
+        names.get(depth)?.capture(&name)?;
+        let is_skipped = match depth + 1 == names.len() {
+            true => self.issuer_checks == 0 && name.ends_with(ISSUER_SUFFIX),
+            false => entry.file_type().is_ok_and(|kind| kind.is_file()),
+        };
+        (!is_skipped).then(|| Step::Visit(joined(folder, &name), depth + 1))
+    }
+}
+
+/// As [`Path::join`], with one allocation.
+fn joined(folder: &Path, name: &str) -> PathBuf {
+    let mut path = PathBuf::with_capacity(folder.as_os_str().len() + 1 + name.len());
+    path.push(folder);
+    path.push(name);
+    path
 }
 
 /// One path with at least one `*`.
@@ -184,7 +238,7 @@ impl Template {
     fn match_start<'p>(&self, path: &'p Path) -> Option<(usize, Vec<&'p str>)> {
         let mut depth = 0;
         let mut captures = Vec::new();
-        for actual in path.strip_prefix(&self.root).ok()? {
+        for actual in strip_root(path, &self.root)? {
             let actual = actual.to_str()?;
             match self.names.get(depth)? {
                 Name::Literal(name) if name == actual => {}
@@ -205,7 +259,8 @@ impl Template {
         let last = captures.last().copied().unwrap_or_default();
         let repeated = last.strip_suffix(ECDSA_FOLDER_SUFFIX).unwrap_or(last);
         let mut captures = captures.iter().copied();
-        let mut path = self.root.clone();
+        let mut path = PathBuf::with_capacity(USUAL_PATH);
+        path.push(&self.root);
         for name in &self.names {
             match name {
                 Name::Literal(name) => path.push(name),

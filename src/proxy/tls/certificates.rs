@@ -6,6 +6,7 @@ use std::mem::take;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use homing_core::Wall;
 use homing_os::store::{FileKind, Store};
 use homing_os::{clock, random};
 use homing_settings::{Certificate, Config};
@@ -15,10 +16,11 @@ use parking_lot::RwLock;
 use crate::tls::certificate_files::{CertificateFileError, Content, FEW};
 use crate::tls::certificate_pattern::Pattern;
 use crate::tls::certificate_set::{
-    CertificateSet, CertificateStatus, ChainJudge, Place, ServerCertificate, date,
+    CertificateSet, CertificateStatus, ChainJudge, Place, ServerCertificate, Survey, date,
 };
 use crate::tls::default_certificate::Defaults;
 use crate::tls::keys::{Key, KeyStore};
+use crate::tls::pace::Pace;
 use crate::tls::scanner::{Change, Feed, Stamp};
 use crate::tls::status::TlsStatus;
 use crate::tls::watch::Reporter;
@@ -95,7 +97,9 @@ impl Certificates {
         for stamp in take(&mut self.rejected) {
             feed.reject(stamp);
         }
+        let mut pace = Pace::begin();
         while let Some(change) = feed.next_change()? {
+            pace.give_way();
             match change {
                 Change::Read {
                     source,
@@ -136,10 +140,12 @@ impl Certificates {
         };
         self.gone.remove(&place);
         let digest = self.digests.hash_one(&content.files);
-        if self.set.read().has_digest(&place, digest) {
+        let known = self.set.read().digest_at(&place);
+        if known == Some(digest) {
             return self.set.read().error_at(&place).is_none();
         }
-        let read = self.parse(&place, stamp, content);
+        let old = known.and_then(|_| self.set.read().at(&place).next().cloned());
+        let read = self.parse(&place, old.as_deref(), stamp, content);
         let is_usable = read.is_ok();
         self.round.note(&place, is_usable);
         self.set.write().update(place, digest, read, clock::wall());
@@ -150,11 +156,11 @@ impl Certificates {
     fn parse(
         &mut self,
         place: &Place,
+        old: Option<&ServerCertificate>,
         stamp: Stamp,
         content: &Content,
     ) -> Result<ServerCertificate, CertificateFileError> {
-        let old = self.set.read().at(place).next().cloned();
-        let is_resident = match &old {
+        let is_resident = match old {
             Some(old) => matches!(old.key, Key::Resident(_)),
             None => !content.found || self.set.read().places().len() < FEW,
         };
@@ -181,7 +187,7 @@ impl Certificates {
     }
 
     /// Removes what is gone, and chooses the default. Part of [`Certificates::conclude`], without its log.
-    pub fn settle(&mut self) {
+    pub fn settle(&mut self, now: Wall) {
         // Many files that vanish together, and leave none of their pattern, are more likely unmounted than deleted.
         let are_many = self.gone.len() > FEW;
         for source in BTreeSet::from_iter(self.gone.iter().map(|place| place.source)) {
@@ -198,8 +204,10 @@ impl Certificates {
             .as_ref()
             .and_then(|defaults| defaults.first_in(&self.set.read()));
         self.set.write().prefer(preferred);
-        let fallbacks = self.set.read().find_fallbacks(clock::wall());
-        self.set.write().use_fallbacks(fallbacks);
+        if self.set.read().needs_survey(now) {
+            let survey = Survey::of(&self.set.read(), now);
+            self.set.write().use_survey(survey);
+        }
     }
 
     /// Ends a round: logs its changes, and makes the status. Does nothing unless a file has changed, a key has failed or
@@ -215,7 +223,7 @@ impl Certificates {
             return;
         }
         let before = self.set.read().fallbacks().first().cloned();
-        self.settle();
+        self.settle(now);
         let round = take(&mut self.round);
         let set = self.set.read();
         let status = set.status(now);

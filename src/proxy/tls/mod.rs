@@ -8,6 +8,7 @@
 //! | `certificate_pattern` | paths with `*`, and the search for their files |
 //! | `certificate_check` | reads them all, for `homing check` |
 //! | `scanner` | notices which files have changed |
+//! | `pace` | lets sessions use the CPU during work on all certificates |
 //! | `keys` | keys that are loaded at their first use |
 //! | `resolver` | gives a handshake its certificate |
 //! | `default_certificate` | which one clients without SNI get |
@@ -26,6 +27,7 @@ pub(crate) mod client_authorities;
 mod default_certificate;
 pub(crate) mod keys;
 pub(crate) mod own_certificate;
+mod pace;
 pub(crate) mod resolver;
 pub mod scanner;
 pub mod status;

@@ -11,7 +11,7 @@ use homing_tls::pem;
 use rustls::pki_types::ServerName;
 use zeroize::Zeroizing;
 
-use crate::tls::certificate_set::{CertificateSet, ChainJudge, Place};
+use crate::tls::certificate_set::{CertificateSet, ChainJudge, Place, Survey};
 use homing_os::store::StoredFile;
 
 /// A certificate and its key.
@@ -78,7 +78,7 @@ fn set_of(file: &Path, pem: &str) -> CertificateSet {
         };
         let certificate = ChainJudge::trusting(Default::default).resident(&place, chain);
         set.update(place, 0, Ok(certificate), clock::wall());
-        set.use_fallbacks(set.find_fallbacks(clock::wall()));
+        set.use_survey(Survey::of(&set, clock::wall()));
     }
     set
 }

@@ -35,6 +35,8 @@ pub(crate) struct ServerCertificate {
     pub(super) renew_by: Wall,
     pub(super) not_before: Wall,
     pub(super) issuers: Arc<Issuers>,
+    /// The hash of the files, once the certificate is in a set.
+    pub(super) digest: u64,
     names: Box<str>,
 }
 
@@ -137,12 +139,11 @@ impl ChainJudge {
             intermediates: needed.iter().skip(1).map(|ca| ca.subject.clone()).collect(),
             missing: self.missing_issuer(&path).filter(|_| !has_root),
         };
-        let issuers = self
-            .known
-            .get(&issuers)
-            .cloned()
-            .unwrap_or_else(|| Arc::new(issuers));
-        self.known.insert(Arc::clone(&issuers));
+        let issuers = self.known.get(&issuers).cloned().unwrap_or_else(|| {
+            let issuers = Arc::new(issuers);
+            self.known.insert(Arc::clone(&issuers));
+            issuers
+        });
         ServerCertificate {
             place: place.clone(),
             key,
@@ -157,6 +158,7 @@ impl ChainJudge {
                     .unwrap_or(0),
             ),
             issuers,
+            digest: 0,
             names: names.into(),
         }
     }

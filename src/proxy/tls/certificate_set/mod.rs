@@ -3,31 +3,35 @@
 //! | module | what it does |
 //! |---|---|
 //! | `certificate` | what is kept of one |
+//! | `entry` | what one pair of files has given |
 //! | `place` | the order of their files |
 //! | `name_index` | finds them by a host name |
+//! | `survey` | the few that the status and clients without SNI depend on |
 //! | `status` | what is wrong with them, and when they expire |
 //! | `site_names` | tells the site's own from those of customers |
 
 mod certificate;
+mod entry;
 mod name_index;
 mod place;
 mod site_names;
 mod status;
+mod survey;
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use homing_core::Wall;
 use homing_tls::skim::KeyKind;
 
 pub(crate) use self::certificate::{ChainJudge, ServerCertificate};
+use self::entry::Entry;
 use self::name_index::NameIndex;
 pub(crate) use self::place::Place;
 pub use self::status::CertificateStatus;
+pub(crate) use self::survey::Survey;
 use crate::tls::certificate_files::CertificateFileError;
 
-/// Certificates of each type of key that stand by for clients without a known server name.
-const FALLBACKS_OF_KIND: usize = 8;
 /// Most certificates of one name that a handshake considers. Each customer may have a copy of one wildcard.
 const MAX_CANDIDATES: usize = 256;
 
@@ -39,34 +43,12 @@ pub(crate) fn date(time: Wall) -> String {
 /// All certificates. A change or a choice costs the same however many there are.
 #[derive(Clone, Debug, Default)]
 pub struct CertificateSet {
-    files: BTreeMap<Place, Entry>,
+    files: BTreeSet<Entry>,
     /// Each list has the preferred certificate first.
     by_name: NameIndex,
     /// The file that comes before all others, whatever its name.
     preferred: Option<Place>,
-    /// For clients that ask for no server, or for an unknown one. The default is the first.
-    fallbacks: Vec<Arc<ServerCertificate>>,
-}
-
-/// What one pair of files has given.
-#[derive(Clone, Debug)]
-struct Entry {
-    /// The hash of what the files hold now.
-    digest: u64,
-    current: Result<Arc<ServerCertificate>, Box<CertificateFileError>>,
-    /// An earlier certificate that stays in use, since the files are worse now.
-    kept: Option<Arc<ServerCertificate>>,
-}
-
-impl Entry {
-    /// Both are served, the preferred one first: the new one may become valid, and the old one will expire.
-    fn certificates(&self) -> impl Iterator<Item = &Arc<ServerCertificate>> {
-        let both = match (self.current.as_ref().ok(), self.kept.as_ref()) {
-            (Some(new), Some(old)) if new.has_lost_chain_of(old) => [Some(old), Some(new)],
-            (new, old) => [new, old],
-        };
-        both.into_iter().flatten()
-    }
+    survey: Survey,
 }
 
 impl CertificateSet {
@@ -78,92 +60,73 @@ impl CertificateSet {
         read: Result<ServerCertificate, CertificateFileError>,
         now: Wall,
     ) {
-        let old = best(self.at(&place), now).cloned();
+        let before = self.take(&place);
+        let old = best(before.iter().flat_map(Entry::certificates), now).cloned();
         let kept = old.filter(|old| {
             read.as_ref()
                 .ok()
                 .is_none_or(|new| new.is_worse_than(old, now))
         });
-        self.remove(&place);
-        let current = read.map(Arc::new).map_err(Box::new);
-        self.insert(
-            place,
-            Entry {
-                digest,
-                current,
-                kept,
-            },
-        );
+        self.insert(Entry::new(place, digest, read, kept));
     }
 
-    fn insert(&mut self, place: Place, entry: Entry) {
+    fn insert(&mut self, entry: Entry) {
         let is_preferred = |place: &Place| self.preferred.as_ref() == Some(place);
-        let rank = (!is_preferred(&place), &place);
+        let rank = (!is_preferred(entry.place()), entry.place());
         for one in entry.certificates() {
             for name in one.names() {
-                self.by_name.edit(name, |list| {
-                    let index = list.partition_point(|other| {
-                        (!is_preferred(&other.place), &other.place) <= rank
-                    });
-                    list.insert(index, Arc::clone(one));
+                self.by_name.insert(name, one, |other| {
+                    (!is_preferred(&other.place), &other.place) <= rank
                 });
             }
         }
-        self.files.insert(place, entry);
+        self.survey.add(&entry);
+        self.files.insert(entry);
     }
 
     pub(crate) fn remove(&mut self, place: &Place) {
-        let entry = self.files.remove(place);
-        for one in entry.iter().flat_map(Entry::certificates) {
+        self.take(place);
+    }
+
+    fn take(&mut self, place: &Place) -> Option<Entry> {
+        let entry = self.files.take(place)?;
+        for one in entry.certificates() {
             for name in one.names() {
-                self.by_name
-                    .edit(name, |list| list.retain(|other| !Arc::ptr_eq(other, one)));
+                self.by_name.remove(name, one);
             }
         }
+        self.survey.remove(&entry, &self.by_name);
+        Some(entry)
     }
 
     /// Puts the certificate at `place` before all others.
     pub(crate) fn prefer(&mut self, place: Option<Place>) {
-        let moved = [self.preferred.clone(), place.clone()]
-            .into_iter()
-            .flatten();
-        let mut entries = Vec::new();
-        for place in moved {
-            entries.extend(
-                self.files
-                    .get(&place)
-                    .map(|entry| (place.clone(), entry.clone())),
-            );
-            self.remove(&place);
+        let first = self.iter().next().map(|one| &one.place);
+        let mut moved = Vec::new();
+        if self.preferred.as_ref().or(first) != place.as_ref().or(first) {
+            self.survey.outdate();
+            let places = [self.preferred.clone(), place.clone()];
+            moved.extend(places.iter().flatten().filter_map(|place| self.take(place)));
         }
         self.preferred = place;
-        for (place, entry) in entries {
-            self.insert(place, entry);
+        for entry in moved {
+            self.insert(entry);
         }
     }
 
-    /// Of each type of key the first certificate, and the next few that have not expired. Visits all certificates, and
-    /// so is apart from [`CertificateSet::use_fallbacks`], which locks handshakes out.
-    pub(crate) fn find_fallbacks(&self, now: Wall) -> Vec<Arc<ServerCertificate>> {
-        let mut counts = BTreeMap::<KeyKind, usize>::new();
-        let preferred = self.preferred.iter().flat_map(|place| self.at(place));
-        let fallbacks = preferred.chain(self.iter()).filter(|one| {
-            let count = counts.entry(one.kind).or_default();
-            let is_wanted = *count == 0 || (*count < FALLBACKS_OF_KIND && now < one.expires);
-            *count += usize::from(is_wanted);
-            is_wanted
-        });
-        fallbacks.cloned().collect()
+    /// Whether the fallbacks and the status need [`CertificateSet::use_survey`]. Ask after each round of changes.
+    pub(crate) fn needs_survey(&self, now: Wall) -> bool {
+        self.survey.is_outdated(now)
     }
 
-    /// Completes a round of changes with the result of [`CertificateSet::find_fallbacks`].
-    pub(crate) fn use_fallbacks(&mut self, fallbacks: Vec<Arc<ServerCertificate>>) {
-        self.fallbacks = fallbacks;
+    /// Takes a survey that was made since the last change.
+    pub(crate) fn use_survey(&mut self, survey: Survey) {
+        self.survey = survey;
     }
 
     /// The default certificate, and behind it at least one for each other type of key.
     pub(crate) fn fallbacks(&self) -> &[Arc<ServerCertificate>] {
-        &self.fallbacks
+        &self.survey.fallbacks
     }
 
     /// Whether there is one for a server of this name.
@@ -173,41 +136,32 @@ impl CertificateSet {
 
     /// Whether there is none.
     pub fn is_empty(&self) -> bool {
-        self.fallbacks.is_empty()
+        self.survey.fallbacks.is_empty()
     }
 
-    /// Whether the files at `place` held the same when they were last read.
-    pub(crate) fn has_digest(&self, place: &Place, digest: u64) -> bool {
-        self.files
-            .get(place)
-            .is_some_and(|entry| entry.digest == digest)
+    /// The hash of the files at `place` when they were last read. `None`: they are new.
+    pub(crate) fn digest_at(&self, place: &Place) -> Option<u64> {
+        self.files.get(place).map(Entry::digest)
     }
 
     /// All files, also the unusable ones.
     pub(crate) fn places(&self) -> impl ExactSizeIterator<Item = &Place> {
-        self.files.keys()
+        self.files.iter().map(Entry::place)
     }
 
     /// The certificate that the files at `place` hold now.
     pub(crate) fn newest_at(&self, place: &Place) -> Option<&Arc<ServerCertificate>> {
-        self.files.get(place)?.current.as_ref().ok()
+        self.files.get(place)?.current().ok()
     }
 
     /// Why the files at `place` cannot be used.
     pub(crate) fn error_at(&self, place: &Place) -> Option<&CertificateFileError> {
-        self.files
-            .get(place)?
-            .current
-            .as_ref()
-            .err()
-            .map(Box::as_ref)
+        self.files.get(place)?.current().err()
     }
 
     /// What is wrong with each pair of files that cannot be used.
     pub fn errors(&self) -> impl Iterator<Item = &CertificateFileError> {
-        self.files
-            .values()
-            .filter_map(|entry| entry.current.as_ref().err().map(Box::as_ref))
+        self.files.iter().filter_map(|entry| entry.current().err())
     }
 
     /// The certificates that have come from `place`.
@@ -223,7 +177,7 @@ impl CertificateSet {
 
     /// The certificates, in the order of the files.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<ServerCertificate>> {
-        self.files.values().flat_map(Entry::certificates)
+        self.files.iter().flat_map(Entry::certificates)
     }
 
     /// The certificates for a server, its own before a wildcard's.
@@ -247,8 +201,8 @@ impl CertificateSet {
         let has_key = |one: &&Arc<ServerCertificate>| one.key.failure().is_none();
         let is_usable = |one: &&Arc<ServerCertificate>| can_sign(one.kind) && has_key(one);
         best(self.named(&server).filter(is_usable), now)
-            .or_else(|| best(self.fallbacks.iter().filter(is_usable), now))
-            .or_else(|| self.fallbacks.iter().find(has_key))
+            .or_else(|| best(self.survey.fallbacks.iter().filter(is_usable), now))
+            .or_else(|| self.survey.fallbacks.iter().find(has_key))
     }
 }
 

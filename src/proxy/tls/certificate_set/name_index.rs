@@ -1,6 +1,7 @@
 //! Finds certificates by a host name, in about 25 bytes for each name.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
@@ -24,8 +25,34 @@ impl NameIndex {
         }
     }
 
-    pub fn edit(&mut self, name: &str, change: impl FnOnce(&mut Vec<Arc<ServerCertificate>>)) {
+    /// Adds `one` to the list of `name`, behind those for which `precedes` holds.
+    pub fn insert(
+        &mut self,
+        name: &str,
+        one: &Arc<ServerCertificate>,
+        precedes: impl Fn(&ServerCertificate) -> bool,
+    ) {
         let hash = self.hash(name);
+        match self.single.entry(hash) {
+            Entry::Vacant(vacant) if !self.several.contains_key(&hash) => {
+                vacant.insert(Arc::clone(one));
+            }
+            _ => self.edit(hash, |list| {
+                list.insert(
+                    list.partition_point(|other| precedes(other)),
+                    Arc::clone(one),
+                );
+            }),
+        }
+    }
+
+    pub fn remove(&mut self, name: &str, one: &Arc<ServerCertificate>) {
+        self.edit(self.hash(name), |list| {
+            list.retain(|other| !Arc::ptr_eq(other, one))
+        });
+    }
+
+    fn edit(&mut self, hash: u64, change: impl FnOnce(&mut Vec<Arc<ServerCertificate>>)) {
         let mut list = self.several.remove(&hash).unwrap_or_default();
         list.extend(self.single.remove(&hash));
         change(&mut list);

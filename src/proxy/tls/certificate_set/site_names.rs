@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 /// Most names in the site's domains that all count as its own. With more, customers get subdomains there.
 const HANDFUL: usize = 12;
+/// Most subdomains of customers that are kept. They only show that there are more than a [`HANDFUL`].
+const MAX_NEIGHBOURS: usize = 256;
 /// First labels that name a service, not a customer.
 const SERVICES: [&str; 9] = [
     "*",
@@ -19,21 +21,66 @@ const SERVICES: [&str; 9] = [
 /// Labels below which countries register domains, as in `co.uk`.
 const REGISTRIES: [&str; 9] = ["ac", "co", "com", "edu", "gov", "ne", "net", "or", "org"];
 
-/// Of `all` names, those of the `default` certificate and their neighbours in the same domains.
-pub(super) fn site_names<'a>(
-    default: &[&'a str],
-    all: impl Iterator<Item = &'a str>,
-) -> BTreeSet<&'a str> {
-    let domains = BTreeSet::from_iter(default.iter().map(|name| domain(name)));
-    let mut names = BTreeSet::from_iter(all.filter(|name| domains.contains(domain(name))));
-    if names.len() > HANDFUL {
-        names.retain(|name| {
-            name.split_once('.')
-                .is_some_and(|(label, _)| SERVICES.contains(&label))
-        });
+/// The names of the default certificate, and their neighbours in the same domains.
+#[derive(Clone, Debug, Default)]
+pub(super) struct SiteNames {
+    default: BTreeSet<String>,
+    domains: BTreeSet<String>,
+    neighbours: BTreeSet<String>,
+    /// Names beyond [`MAX_NEIGHBOURS`] were left out.
+    is_partial: bool,
+}
+
+impl SiteNames {
+    /// Begins with the names of the default certificate.
+    pub fn around<'n>(default: impl Iterator<Item = &'n str>) -> SiteNames {
+        let default = BTreeSet::from_iter(default.map(str::to_owned));
+        SiteNames {
+            domains: default.iter().map(|name| domain(name).to_owned()).collect(),
+            default,
+            ..SiteNames::default()
+        }
     }
-    names.extend(default);
-    names
+
+    /// Takes a name of any certificate.
+    pub fn add(&mut self, name: &str) {
+        if !self.domains.contains(domain(name)) {
+            return;
+        }
+        if self.neighbours.len() < MAX_NEIGHBOURS || is_of_service(name) {
+            self.neighbours.insert(name.to_owned());
+        } else {
+            self.is_partial = true;
+        }
+    }
+
+    /// Forgets a name that no certificate has any more.
+    pub fn remove(&mut self, name: &str) {
+        self.neighbours.remove(name);
+    }
+
+    /// Whether so many names have gone that those left out would count.
+    pub fn is_outdated(&self) -> bool {
+        self.is_partial && self.neighbours.len() <= HANDFUL
+    }
+
+    /// The names that are no customer's.
+    pub fn own(&self) -> BTreeSet<&str> {
+        let are_few = self.neighbours.len() <= HANDFUL;
+        let neighbours = self
+            .neighbours
+            .iter()
+            .filter(|name| are_few || is_of_service(name));
+        neighbours
+            .chain(&self.default)
+            .map(String::as_str)
+            .collect()
+    }
+}
+
+fn is_of_service(name: &str) -> bool {
+    name.split_once('.')
+        .is_some_and(|(label, _)| SERVICES.contains(&label))
 }
 
 /// The name without its first label, unless that would leave a public suffix.

@@ -1,4 +1,4 @@
-//! What operators see of the certificates for mail clients. Making it visits them all, but its size is bounded.
+//! What operators see of the certificates for mail clients. It is made from their survey, and its size is bounded.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -8,13 +8,11 @@ use homing_core::Wall;
 use homing_core::availability::{CertificateDefect, CertificateWarning};
 use homing_tls::expiry::{Expiry, MAX_NAMES};
 
-use super::site_names::site_names;
+use super::survey::MAX_LISTED;
 use super::{CertificateSet, Entry, ServerCertificate, best, date};
 use crate::tls::certificate_files::FEW;
 use crate::tls::watch::{CertificateInUse, Impact, Purpose};
 
-/// Most certificates that the status lists, beside the site's own. A report to the tier has room for fewer.
-const MAX_LISTED: usize = 4096;
 /// Most warnings in the status, beside those about the site's own certificates. `homing check` names all.
 const MAX_WARNINGS: usize = 256;
 /// Most certificates of one name that are compared with each other. Each customer may have a copy of one wildcard.
@@ -34,8 +32,7 @@ pub struct CertificateStatus {
     pub expires: Option<Wall>,
     /// The worst of what is wrong with them.
     pub warnings: BTreeSet<CertificateWarning>,
-    /// The site's own certificates and those that expire first, in the order of expiry.
-    pub files: Vec<CertificateInUse>,
+    listed: Vec<(Arc<ServerCertificate>, Impact)>,
     /// How many customers' certificates are overdue. `None`: so few that their own domains may be the cause.
     pub stalled_renewals: Option<usize>,
     /// A file of the site's own whose good certificate only this process still has, and what is wrong with it.
@@ -43,30 +40,37 @@ pub struct CertificateStatus {
     pub(crate) count: usize,
     /// All warnings, also those beyond [`MAX_WARNINGS`].
     pub(crate) warning_count: usize,
-    /// The next date of any certificate, at which this status becomes outdated.
+    /// The next date of any certificate, or the end of the survey: this status is outdated then.
     pub(crate) valid_until: Option<Wall>,
 }
 
 impl CertificateStatus {
+    /// The site's own certificates and those that expire first, in the order of expiry.
+    pub fn files(&self) -> impl Iterator<Item = CertificateInUse> {
+        self.listed.iter().map(|(one, impact)| in_use(one, *impact))
+    }
+
     /// Of each impact the certificate that expires first, and the few whose renewal is due first.
     pub(crate) fn most_urgent(&self) -> Vec<CertificateInUse> {
         let mut urgent = Vec::new();
         for impact in [Impact::Logins, Impact::Customer, Impact::None] {
-            let mut files = Vec::from_iter(self.files.iter().filter(|file| file.impact == impact));
-            urgent.extend(files.first().copied().cloned());
-            files.sort_by_key(|file| file.expiry.renew_by);
-            urgent.extend(files.into_iter().take(MAX_URGENT).cloned());
+            let alike = self.listed.iter().filter(|(_, other)| *other == impact);
+            let mut alike = Vec::from_iter(alike.map(|(one, _)| one));
+            urgent.extend(alike.first().map(|one| in_use(one, impact)));
+            alike.sort_by_key(|one| one.renew_by);
+            urgent.extend(alike.iter().take(MAX_URGENT).map(|one| in_use(one, impact)));
         }
         urgent
     }
 }
 
 impl CertificateSet {
+    /// Needs a survey that holds `now`.
     pub(crate) fn status(&self, now: Wall) -> CertificateStatus {
-        let site = self.site_names();
+        let site = self.survey.site.own();
         let own = site.iter().flat_map(|name| self.rivals(name));
         let own = Vec::from_iter(
-            self.fallbacks
+            self.fallbacks()
                 .first()
                 .into_iter()
                 .chain(own)
@@ -75,8 +79,9 @@ impl CertificateSet {
         let mut warnings = BTreeSet::new();
         let mut warning_count = 0;
         for warning in self
-            .files
-            .values()
+            .survey
+            .notable
+            .iter()
             .flat_map(|entry| self.warnings_of(entry, now))
             .chain(self.unusable())
         {
@@ -98,34 +103,40 @@ impl CertificateSet {
             .filter_map(|entry| entry.unusable_renewal(now))
             .find(|(old, _)| is_site_known && self.is_served(old, now));
 
-        let mut listed = Vec::from_iter(self.iter().map(|one| (one.expires, one)));
-        let count = listed.len();
-        if count > MAX_LISTED {
-            listed.select_nth_unstable_by_key(MAX_LISTED, |(expires, _)| *expires);
-            listed.truncate(MAX_LISTED);
-            listed.extend(own.iter().map(|one| (one.expires, *one)));
-        }
-        listed.sort_by_key(|&(expires, one)| (expires, !self.is_default(one), &one.place));
-        listed.dedup_by_key(|(_, one)| Arc::as_ptr(one));
-        let files = Vec::from_iter(listed.iter().map(|(_, one)| self.in_use(one, &site)));
-
-        let customers = count
-            - files
+        let earliest = self.survey.earliest.iter().take(MAX_LISTED);
+        let mut listed = Vec::from_iter(earliest.chain(own.iter().copied()));
+        listed.sort_by_key(|&one| {
+            (
+                one.expires,
+                !self.is_default(one),
+                &one.place,
+                Arc::as_ptr(one),
+            )
+        });
+        listed.dedup_by_key(|one| Arc::as_ptr(one));
+        let listed = Vec::from_iter(
+            listed
                 .iter()
-                .filter(|file| file.impact != Impact::Customer)
-                .count();
-        let overdue = self
+                .map(|one| (Arc::clone(one), self.impact(one, &site))),
+        );
+
+        let count = self.survey.count;
+        let others = listed
             .iter()
+            .filter(|(_, impact)| *impact != Impact::Customer);
+        let customers = count - others.count();
+        let notable = || self.survey.notable.iter().flat_map(Entry::certificates);
+        let overdue = notable()
             .filter(|one| one.renew_by <= now && self.impact(one, &site) == Impact::Customer)
             .count();
         let has_stalled = overdue >= MIN_STALLED && overdue * STALLED_ONE_IN >= customers;
-        let dates = self
-            .iter()
-            .flat_map(|one| [one.not_before, one.renew_by, one.expires]);
+        let dates = notable()
+            .flat_map(|one| [one.not_before, one.renew_by, one.expires])
+            .chain([Wall(self.survey.period.end)]);
         CertificateStatus {
             expires: self.expires(),
             warnings,
-            files,
+            listed,
             stalled_renewals: has_stalled.then_some(overdue),
             unusable_renewal: unusable_renewal
                 .map(|(old, why)| (old.place.file.to_path_buf(), why)),
@@ -140,45 +151,37 @@ impl CertificateSet {
     }
 
     fn is_default(&self, one: &Arc<ServerCertificate>) -> bool {
-        self.fallbacks
+        self.fallbacks()
             .first()
             .is_some_and(|default| Arc::ptr_eq(default, one))
     }
 
-    fn site_names(&self) -> BTreeSet<&str> {
-        let default = Vec::from_iter(self.fallbacks.iter().take(1).flat_map(|one| one.names()));
-        site_names(&default, self.iter().flat_map(|one| one.names()))
-    }
-
     /// From when on some server has no certificate that is still valid. `None`: there are none.
     pub(super) fn expires(&self) -> Option<Wall> {
-        let mut first = self.iter().map(|one| one.expires).max()?;
-        for one in self.iter() {
-            if one.expires < first {
+        let last_known = self.survey.earliest.last()?.expires;
+        self.first_lapse(self.survey.earliest.iter())
+            .filter(|&lapse| lapse <= last_known)
+            .or_else(|| self.first_lapse(self.iter()))
+            .or_else(|| self.iter().map(|one| one.expires).max())
+    }
+
+    /// From when on a name of these certificates has no valid one in the set. `None`: they have no name.
+    fn first_lapse<'s>(
+        &'s self,
+        certificates: impl Iterator<Item = &'s Arc<ServerCertificate>>,
+    ) -> Option<Wall> {
+        let mut first = None;
+        for one in certificates {
+            if first.is_none_or(|first| one.expires < first) {
                 let last_of = |name| {
                     self.rivals(name)
                         .map(|rival| rival.expires)
                         .fold(one.expires, Wall::max)
                 };
-                first = one.names().map(last_of).fold(first, Wall::min);
+                first = one.names().map(last_of).chain(first).min();
             }
         }
-        Some(first)
-    }
-
-    fn in_use(&self, one: &Arc<ServerCertificate>, site: &BTreeSet<&str>) -> CertificateInUse {
-        CertificateInUse {
-            purpose: Purpose::Mail,
-            impact: self.impact(one, site),
-            expiry: Expiry {
-                expires: one.expires,
-                renew_by: one.renew_by,
-                names: one.names().take(MAX_NAMES).map(str::to_owned).collect(),
-                intermediate: one.issuers.expiring.clone(),
-            },
-            file: Some(one.place.file.to_path_buf()),
-            servers: Vec::new(),
-        }
+        first
     }
 
     /// The default certificate is the site's own, and so is any other for a name in `site`. The rest are customers'.
@@ -205,18 +208,18 @@ impl CertificateSet {
             .names()
             .filter_map(|name| best(self.rivals(name).filter(is_alike), now));
         of_names
-            .chain(best(self.fallbacks.iter(), now))
+            .chain(best(self.fallbacks().iter(), now))
             .any(|chosen| Arc::ptr_eq(chosen, one))
     }
 
     /// The certificates that clients get, whose renewal is overdue, and that are valid `now` but not `later`. The first
     /// to expire comes first.
     pub fn expiring(&self, now: Wall, later: Wall) -> Vec<CertificateInUse> {
-        let site = self.site_names();
+        let site = self.survey.site.own();
         let expiring = self.iter().filter(|one| {
             one.renew_by <= now && (now..=later).contains(&one.expires) && self.is_served(one, now)
         });
-        let mut files = Vec::from_iter(expiring.map(|one| self.in_use(one, &site)));
+        let mut files = Vec::from_iter(expiring.map(|one| in_use(one, self.impact(one, &site))));
         files.sort_by_key(|file| file.expiry.expires);
         files
     }
@@ -224,7 +227,7 @@ impl CertificateSet {
     /// What is wrong with certificates that clients get, and with renewals.
     pub fn warnings(&self, now: Wall) -> BTreeSet<CertificateWarning> {
         self.files
-            .values()
+            .iter()
             .flat_map(|entry| self.warnings_of(entry, now))
             .collect()
     }
@@ -249,14 +252,10 @@ impl CertificateSet {
 
     /// The files that give no certificate at all.
     fn unusable(&self) -> impl Iterator<Item = CertificateWarning> {
-        self.files.iter().filter_map(|(place, entry)| {
-            let error = entry
-                .current
-                .as_ref()
-                .err()
-                .filter(|_| entry.kept.is_none())?;
+        self.survey.notable.iter().filter_map(|entry| {
+            let error = entry.current().err().filter(|_| entry.kept().is_none())?;
             Some(CertificateWarning {
-                file: place.file.display().to_string(),
+                file: entry.place().file.display().to_string(),
                 defect: CertificateDefect::Unusable {
                     why: error.to_string(),
                 },
@@ -265,11 +264,26 @@ impl CertificateSet {
     }
 }
 
+fn in_use(one: &ServerCertificate, impact: Impact) -> CertificateInUse {
+    CertificateInUse {
+        purpose: Purpose::Mail,
+        impact,
+        expiry: Expiry {
+            expires: one.expires,
+            renew_by: one.renew_by,
+            names: one.names().take(MAX_NAMES).map(str::to_owned).collect(),
+            intermediate: one.issuers.expiring.clone(),
+        },
+        file: Some(one.place.file.to_path_buf()),
+        servers: Vec::new(),
+    }
+}
+
 impl Entry {
     /// A valid certificate that only this process still has, and what is wrong with its file.
     fn unusable_renewal(&self, now: Wall) -> Option<(&Arc<ServerCertificate>, String)> {
-        let old = self.kept.as_ref()?;
-        let why = match &self.current {
+        let old = self.kept()?;
+        let why = match self.current() {
             Err(error) if now < old.expires => error.to_string(),
             Ok(new) if new.is_worse_than(old, now) => new.defect(now)?.to_string(),
             _ => return None,

@@ -8,10 +8,12 @@ use rcgen::{
 
 use super::*;
 use crate::tls::certificate_files::Content;
+use crate::tls::keys::Key;
 use crate::tls::watch::Impact;
 use homing_core::availability::CertificateDefect;
 use homing_kit::authority::Pem;
 use homing_settings::Certificate;
+use homing_tls::skim::Outline;
 
 /// 2020-01-01, 2025-01-01 and 2030-01-01.
 const Y2020: Wall = Wall(1_577_836_800);
@@ -70,7 +72,7 @@ fn renewed(before: &CertificateSet, contents: &[Content]) -> CertificateSet {
         let read = content.chain().map(|chain| judge.resident(&place, chain));
         set.update(place, 0, read, NOW);
     }
-    set.use_fallbacks(set.find_fallbacks(NOW));
+    set.use_survey(Survey::of(&set, NOW));
     set
 }
 
@@ -261,7 +263,8 @@ fn a_handful_of_names_beside_the_default_are_the_sites_own() {
                 .split(' ')
                 .map(|name| content(name, name, (2020, 2030))),
         );
-        let files = set(&contents).status(NOW).files.into_iter();
+        let status = set(&contents).status(NOW);
+        let files = status.files();
         Vec::from_iter(
             files
                 .filter(|file| file.impact == Impact::Logins)
@@ -278,4 +281,68 @@ fn a_handful_of_names_beside_the_default_are_the_sites_own() {
         own(&format!("{site} {customers}")),
         "imap.example.org pop.example.org"
     );
+}
+
+#[test]
+fn an_amended_survey_gives_the_status_of_a_new_one() {
+    const DAY: u64 = 24 * 3600;
+    let chain = content("a", "a.example", (2020, 2030)).chain().unwrap();
+    let mut judge = ChainJudge::trusting(HashSet::new);
+    let place = |number: u64| Place {
+        source: 0,
+        file: Path::new(&format!("{number:04}")).into(),
+    };
+    let mut issue = |set: &mut CertificateSet, number: u64, names: String, expires: u64| {
+        let mut facts = chain.path[0].clone();
+        facts.not_before = expires - 90 * DAY;
+        facts.not_after = expires;
+        let outline = Outline {
+            kind: KeyKind::P256,
+            names,
+            path: vec![Arc::new(facts)],
+        };
+        let one = judge.certificate(&place(number), outline, Key::Discarded);
+        set.update(place(number), 0, Ok(one), NOW);
+    };
+    let host = |number: u64| format!("mail.c{number}.example");
+    let mut set = CertificateSet::default();
+    for number in 0..5300 {
+        issue(&mut set, number, host(number), NOW.0 + 60 * DAY + number);
+    }
+    set.use_survey(Survey::of(&set, NOW));
+
+    set.prefer(Some(place(0)));
+    // Renewed, overdue, expired, too early, new, and repaired.
+    for (number, days) in [
+        (20, 90),
+        (5290, 2),
+        (21, 0),
+        (22, 91),
+        (6000, 0),
+        (6001, 50),
+        (21, 89),
+    ] {
+        issue(&mut set, number, host(number), NOW.0 + days * DAY);
+    }
+    issue(&mut set, 6002, "pop.c0.example".into(), NOW.0 + 90 * DAY);
+    set.remove(&place(23));
+    for number in [24, 6003] {
+        let error = CertificateFileError::of_stored_key(&place(number).file, "damaged");
+        set.update(place(number), 0, Err(error), NOW);
+    }
+    assert!(!set.needs_survey(NOW));
+    let amended = set.status(NOW);
+    set.use_survey(Survey::of(&set, NOW));
+    let new = set.status(NOW);
+    assert!(amended.files().eq(new.files()));
+    assert_eq!(amended.warnings, new.warnings);
+    assert_eq!(
+        (amended.count, amended.warning_count),
+        (set.iter().count(), 4)
+    );
+    assert_eq!(amended.expires, Some(NOW));
+
+    assert!(set.needs_survey(Wall(NOW.0 + DAY)));
+    set.remove(&place(1));
+    assert!(set.needs_survey(NOW), "a fallback is gone");
 }

@@ -63,9 +63,9 @@ impl Key {
         match self {
             Key::Resident(key) => Some(Arc::clone(key)),
             Key::Stored(stored) => {
-                let key = stored.loaded.lock().upgrade();
+                let key = stored.usage().loaded.lock().upgrade();
                 match key {
-                    Some(_) => stored.was_used.store(true, Relaxed),
+                    Some(_) => stored.usage().was_used.store(true, Relaxed),
                     None => MISSING.set(Some(Arc::clone(stored))),
                 }
                 key
@@ -77,7 +77,7 @@ impl Key {
     /// Why the key could not be loaded at its first use.
     pub fn failure(&self) -> Option<&LoadError> {
         match self {
-            Key::Stored(stored) => stored.failure.get().map(Box::as_ref),
+            Key::Stored(stored) => stored.usage.get()?.failure.get().map(Box::as_ref),
             Key::Resident(_) | Key::Discarded => None,
         }
     }
@@ -110,6 +110,13 @@ pub(crate) struct StoredKey {
     store: Arc<KeyStore>,
     record: Record,
     stamp: Stamp,
+    /// Empty until a client asks for the key, which most never see.
+    usage: OnceLock<Box<Usage>>,
+}
+
+/// What has become of a stored key that a client has asked for.
+#[derive(Default)]
+struct Usage {
     /// The cache and the waiting handshakes own the loaded key.
     loaded: Mutex<Weak<CertifiedKey>>,
     was_used: AtomicBool,
@@ -131,6 +138,10 @@ impl StoredKey {
             .push(network(client), Arc::downgrade(&request));
         store.has_work.notify_one();
         is_queued.then_some(request)
+    }
+
+    fn usage(&self) -> &Usage {
+        self.usage.get_or_init(Box::default)
     }
 
     fn load(&self) -> Result<Arc<CertifiedKey>, LoadError> {
@@ -197,9 +208,7 @@ impl KeyStore {
             store: Arc::clone(self),
             record: self.spool.write(cert, key),
             stamp,
-            loaded: Mutex::default(),
-            was_used: AtomicBool::new(false),
-            failure: OnceLock::new(),
+            usage: OnceLock::new(),
         }))
     }
 
@@ -227,22 +236,22 @@ impl KeyStore {
     }
 
     fn load(&self, stored: &Arc<StoredKey>, network: IpAddr) -> Option<Arc<CertifiedKey>> {
-        let loaded = stored.loaded.lock().upgrade();
-        if loaded.is_some() || stored.failure.get().is_some() {
+        let loaded = stored.usage().loaded.lock().upgrade();
+        if loaded.is_some() || stored.usage().failure.get().is_some() {
             return loaded;
         }
         LOADS.add(1);
         match stored.load() {
             Ok(key) => {
-                *stored.loaded.lock() = Arc::downgrade(&key);
+                *stored.usage().loaded.lock() = Arc::downgrade(&key);
                 let entry = (Arc::clone(stored), Arc::clone(&key));
                 self.cache.lock().insert(network, entry, |(other, _)| {
-                    other.was_used.swap(false, Relaxed)
+                    other.usage().was_used.swap(false, Relaxed)
                 });
                 Some(key)
             }
             Err(error) => {
-                stored.failure.get_or_init(|| Box::new(error));
+                stored.usage().failure.get_or_init(|| Box::new(error));
                 self.failures.lock().push(stored.stamp);
                 None
             }

@@ -19,6 +19,8 @@ use crate::spool_files::unnamed_file;
 
 /// Records take multiples of this, so that a renewal fits the gap that an earlier one has left.
 const BLOCK: u32 = 256;
+/// New records are collected up to this size for one write.
+const WRITE_SIZE: usize = 256 * 1024;
 /// Bytes of the disk that are left for state files and messages.
 const RESERVE: u64 = 64 << 20;
 
@@ -28,20 +30,29 @@ pub(super) struct Record {
     serial: u64,
     cert_length: u32,
     length: u32,
-    location: Location,
+    offset: u64,
 }
 
-enum Location {
-    Offset(u64),
-    /// The disk has failed or is full, which must cost no customer its certificate.
-    Memory(Box<[u8]>),
-}
-
+/// The parts of the spool that are not on the disk.
 #[derive(Default)]
-struct Space {
-    end: u64,
-    /// The offsets of released records, by their size.
-    gaps: BTreeMap<u32, Vec<u64>>,
+struct Unwritten {
+    /// The newest records, which are written together.
+    tail: Vec<u8>,
+    tail_offset: u64,
+    /// By their offset. A disk that has failed or is full must cost no customer its certificate.
+    refused: BTreeMap<u64, Vec<u8>>,
+}
+
+impl Unwritten {
+    /// `None`: the record is on the disk.
+    fn bytes_of(&mut self, record: &Record) -> Option<&mut [u8]> {
+        let (start, part) = match record.offset >= self.tail_offset {
+            true => (&self.tail_offset, &mut self.tail),
+            false => self.refused.range_mut(..=record.offset).next_back()?,
+        };
+        part.get_mut((record.offset - start) as usize..)?
+            .get_mut(..record.length as usize)
+    }
 }
 
 pub(super) struct Spool {
@@ -49,7 +60,9 @@ pub(super) struct Spool {
     file: Option<File>,
     cipher: LessSafeKey,
     next_serial: AtomicU64,
-    space: Mutex<Space>,
+    unwritten: Mutex<Unwritten>,
+    /// The offsets of released records, by their size. Never locked during a system call.
+    gaps: Mutex<BTreeMap<u32, Vec<u64>>>,
     warning: Once,
 }
 
@@ -64,7 +77,8 @@ impl Spool {
             file: files.max_by_key(free_bytes),
             cipher: LessSafeKey::new(key),
             next_serial: AtomicU64::new(0),
-            space: Mutex::default(),
+            unwritten: Mutex::default(),
+            gaps: Mutex::default(),
             warning: Once::new(),
         })
     }
@@ -74,56 +88,76 @@ impl Spool {
         let serial = self.next_serial.fetch_add(1, Relaxed);
         // An empty key stands for a file that holds both.
         let key = if key == cert { &[] } else { key };
-        let mut sealed = Vec::with_capacity(cert.len() + key.len() + AES_256_GCM.tag_len());
-        sealed.extend_from_slice(cert);
-        sealed.extend_from_slice(key);
-        self.cipher
-            .seal_in_place_append_tag(nonce(serial), Aad::empty(), &mut sealed)
-            .expect("AES-GCM takes gigabytes");
-        let length = sealed.len() as u32;
-        let location = match self.write_to_disk(&sealed) {
-            Ok(offset) => Location::Offset(offset),
-            Err(error) => {
-                self.warning.call_once(|| {
-                    tracing::warn!(
-                        "certificates for mail clients are kept in memory, since their spool file cannot be written: \
-                         {error}: make room in the folder of state_path or in lmtp_spool_dir"
-                    );
-                });
-                Location::Memory(sealed.into())
-            }
-        };
-        Record {
+        let length = (cert.len() + key.len() + AES_256_GCM.tag_len()) as u32;
+        let size = length.next_multiple_of(BLOCK);
+        let gap = self.gaps.lock().get_mut(&size).and_then(Vec::pop);
+        let unwritten = &mut *self.unwritten.lock();
+        let offset = gap.unwrap_or_else(|| {
+            let used = unwritten.tail.len();
+            unwritten.tail.resize(used + size as usize, 0);
+            unwritten.tail_offset + used as u64
+        });
+        let record = Record {
             serial,
             cert_length: cert.len() as u32,
             length,
-            location,
+            offset,
+        };
+        if let Some(bytes) = unwritten.bytes_of(&record) {
+            self.seal(serial, cert, key, bytes);
+        } else {
+            let mut bytes = vec![0; size as usize];
+            self.seal(serial, cert, key, &mut bytes[..length as usize]);
+            self.write_or_keep(&bytes, offset, &mut unwritten.refused);
         }
+        if unwritten.tail.len() >= WRITE_SIZE {
+            self.write_or_keep(
+                &unwritten.tail,
+                unwritten.tail_offset,
+                &mut unwritten.refused,
+            );
+            unwritten.tail_offset += unwritten.tail.len() as u64;
+            unwritten.tail.clear();
+        }
+        record
     }
 
-    fn write_to_disk(&self, sealed: &[u8]) -> io::Result<u64> {
-        let file = self.file.as_ref().ok_or(io::ErrorKind::PermissionDenied)?;
-        if free_bytes(file) < RESERVE {
-            return Err(io::ErrorKind::StorageFull.into());
+    /// Fills `out` with both files, encrypted, and the tag.
+    fn seal(&self, serial: u64, cert: &[u8], key: &[u8], out: &mut [u8]) {
+        let (text, end) = out.split_at_mut(cert.len() + key.len());
+        text[..cert.len()].copy_from_slice(cert);
+        text[cert.len()..].copy_from_slice(key);
+        let tag = self
+            .cipher
+            .seal_in_place_separate_tag(nonce(serial), Aad::empty(), text);
+        end.copy_from_slice(tag.expect("AES-GCM takes gigabytes").as_ref());
+    }
+
+    fn write_or_keep(&self, sealed: &[u8], offset: u64, refused: &mut BTreeMap<u64, Vec<u8>>) {
+        let written = match &self.file {
+            None => Err(io::ErrorKind::PermissionDenied.into()),
+            Some(file) if free_bytes(file) < RESERVE => Err(io::ErrorKind::StorageFull.into()),
+            Some(file) => file.write_all_at(sealed, offset),
+        };
+        if let Err(error) = written {
+            self.warning.call_once(|| {
+                tracing::warn!(
+                    "certificates for mail clients are kept in memory, since their spool file cannot be written: \
+                     {error}: make room in the folder of state_path or in lmtp_spool_dir"
+                );
+            });
+            refused.insert(offset, sealed.to_vec());
         }
-        let size = (sealed.len() as u32).next_multiple_of(BLOCK);
-        let mut space = self.space.lock();
-        let gap = space.gaps.get_mut(&size).and_then(Vec::pop);
-        let offset = gap.unwrap_or(space.end);
-        space.end = space.end.max(offset + u64::from(size));
-        drop(space);
-        file.write_all_at(sealed, offset).map(|()| offset)
     }
 
     /// The contents of the certificate's file and of the key's.
     pub fn read(&self, record: &Record) -> io::Result<(Secret, Secret)> {
         let mut bytes = Secret::new(vec![0; record.length as usize]);
-        match &record.location {
-            Location::Offset(offset) => {
-                let file = self.file.as_ref().ok_or(io::ErrorKind::NotFound)?;
-                file.read_exact_at(&mut bytes, *offset)?;
-            }
-            Location::Memory(sealed) => bytes.copy_from_slice(sealed),
+        if let Some(sealed) = self.unwritten.lock().bytes_of(record) {
+            bytes.copy_from_slice(sealed);
+        } else {
+            let file = self.file.as_ref().ok_or(io::ErrorKind::NotFound)?;
+            file.read_exact_at(&mut bytes, record.offset)?;
         }
         let plain = self
             .cipher
@@ -136,10 +170,12 @@ impl Spool {
 
     /// Leaves the record's place to later ones. Makes no system call, so a mail thread may call it.
     pub fn release(&self, record: &Record) {
-        if let Location::Offset(offset) = record.location {
-            let size = record.length.next_multiple_of(BLOCK);
-            self.space.lock().gaps.entry(size).or_default().push(offset);
-        }
+        let size = record.length.next_multiple_of(BLOCK);
+        self.gaps
+            .lock()
+            .entry(size)
+            .or_default()
+            .push(record.offset);
     }
 }
 
@@ -158,15 +194,19 @@ fn nonce(serial: u64) -> Nonce {
 #[test]
 fn records_come_back_with_or_without_a_disk_which_gets_no_plain_text() {
     let folder = tempfile::tempdir().unwrap();
-    for (name, size) in [("", 2 * BLOCK), ("missing", 0)] {
+    for (name, refused) in [("", 0), ("missing", 1)] {
         let spool = Spool::new(&[folder.path().join(name)]).unwrap();
         let first = spool.write(b"old", b"old secret");
         let second = spool.write(b"both", b"both");
+        spool.write(&vec![0; WRITE_SIZE], b"fills the tail");
+        let last = spool.write(b"last", b"in the tail");
         spool.release(&first);
         let third = spool.write(b"new", b"new secret");
         assert_eq!(*spool.read(&second).unwrap().1, b"both");
         assert_eq!(*spool.read(&third).unwrap().1, b"new secret");
-        assert_eq!(spool.space.lock().end, u64::from(size));
+        assert_eq!(*spool.read(&last).unwrap().1, b"in the tail");
+        assert_eq!(third.offset, first.offset);
+        assert_eq!(spool.unwritten.lock().refused.len(), refused);
         if let Some(file) = &spool.file {
             let mut stored = [0; 13];
             file.read_exact_at(&mut stored, 0).unwrap();

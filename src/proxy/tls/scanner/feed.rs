@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io::{self, ErrorKind, Read, Write};
+use std::ops::Range;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -25,6 +26,8 @@ use crate::tls::certificate_files::{Content, MAX_FOUND, Unreadable};
 const SILENCE_LIMIT: Duration = Duration::from_secs(50);
 /// Frames are collected up to this size, so that the two processes do not take turns for each.
 const WRITE_SIZE: usize = 64 * 1024;
+/// The size of the three lengths that begin a frame.
+const PREFIX: usize = 3 * size_of::<u32>();
 
 /// A hash of the metadata of a certificate's file, which stands for that version of it.
 pub(crate) type Stamp = u64;
@@ -65,6 +68,7 @@ pub(crate) enum Change {
 #[derive(Debug)]
 pub struct Feed {
     socket: UnixStream,
+    received: Frames,
     pairs: Vec<Certificate>,
     /// The bytes of rejected stamps that the socket has not taken yet.
     unsent: VecDeque<u8>,
@@ -77,9 +81,11 @@ impl Feed {
     /// No scanner is at the other end.
     pub fn open(socket: UnixStream) -> io::Result<Feed> {
         socket.set_read_timeout(Some(SILENCE_LIMIT))?;
-        match read_frame(&socket)? {
+        let mut received = Frames::default();
+        match received.read(&socket)? {
             (Head::Sources(pairs), _) => Ok(Feed {
                 socket,
+                received,
                 pairs,
                 unsent: VecDeque::new(),
             }),
@@ -100,12 +106,12 @@ impl Feed {
                 SockRef::from(&self.socket).send_with_flags(self.unsent.as_slices().0, flags);
             self.unsent.drain(..sent.unwrap_or(0));
         }
-        is_readable(&self.socket, limit)
+        self.received.has_whole() || is_readable(&self.socket, limit)
     }
 
     /// Waits for the next change. `None`: the round is over. The stream stays usable after [`ErrorKind::TimedOut`].
-    pub(crate) fn next_change(&self) -> io::Result<Option<Change>> {
-        let (head, files) = read_frame(&self.socket)?;
+    pub(crate) fn next_change(&mut self) -> io::Result<Option<Change>> {
+        let (head, files) = self.received.read(&self.socket)?;
         match head {
             Head::Read {
                 source,
@@ -143,24 +149,75 @@ fn is_readable(socket: &UnixStream, limit: Duration) -> bool {
 /// The contents of the certificate's file and of the key's.
 type Files = (Vec<u8>, Vec<u8>);
 
-fn read_frame(mut socket: impl Read) -> io::Result<(Head, Files)> {
-    let mut lengths = [[0; 4]; 3];
-    socket
-        .read_exact(lengths.as_flattened_mut())
-        .map_err(|error| match error.kind() {
-            ErrorKind::WouldBlock => ErrorKind::TimedOut.into(),
-            _ => error,
-        })?;
-    let lengths = lengths.map(|length| u32::from_le_bytes(length) as usize);
-    if lengths.iter().any(|&length| length > MAX_PEM) {
-        return Err(ErrorKind::InvalidData.into());
+/// Reads many frames with one system call, and wipes each as it is taken.
+#[derive(Debug, Default)]
+struct Frames {
+    buffer: Secret,
+    unread: Range<usize>,
+}
+
+impl Frames {
+    /// Waits for the next frame. A timeout loses nothing.
+    fn read(&mut self, mut socket: impl Read) -> io::Result<(Head, Files)> {
+        while !self.has_whole() {
+            self.fill(&mut socket)?;
+        }
+        let [head, cert, _] = self.lengths();
+        let size = self.size();
+        let frame = &mut self.buffer[self.unread.start..][..size];
+        self.unread.start += size;
+        let (head, files) = frame[PREFIX..].split_at(head);
+        let (cert, key) = files.split_at(cert);
+        let read = postcard::from_bytes(head).map(|head| (head, (cert.to_vec(), key.to_vec())));
+        wipe(frame);
+        read.map_err(|_| ErrorKind::InvalidData.into())
     }
-    let mut frame = Secret::new(vec![0; lengths.iter().sum()]);
-    socket.read_exact(&mut frame)?;
-    let (head, files) = frame.split_at(lengths[0]);
-    let (cert, key) = files.split_at(lengths[1]);
-    let head = postcard::from_bytes(head).map_err(|_| ErrorKind::InvalidData)?;
-    Ok((head, (cert.to_vec(), key.to_vec())))
+
+    fn has_whole(&self) -> bool {
+        self.unread.len() >= self.size()
+    }
+
+    /// The lengths of the next frame's parts, with 0 for each that is not known yet.
+    fn lengths(&self) -> [usize; 3] {
+        let words = self.buffer[self.unread.clone()].as_chunks().0;
+        std::array::from_fn(|index| {
+            words
+                .get(index)
+                .map_or(0, |word| u32::from_le_bytes(*word) as usize)
+        })
+    }
+
+    fn size(&self) -> usize {
+        self.lengths()
+            .into_iter()
+            .fold(PREFIX, usize::saturating_add)
+    }
+
+    /// Moves the incomplete frame to the front, and reads once.
+    fn fill(&mut self, mut socket: impl Read) -> io::Result<()> {
+        if self.lengths().iter().any(|&length| length > MAX_PEM) {
+            return Err(ErrorKind::InvalidData.into());
+        }
+        let Range { start, end } = self.unread;
+        self.buffer.copy_within(start..end, 0);
+        self.unread = 0..end - start;
+        wipe(&mut self.buffer[start.max(self.unread.end)..end]);
+        let lacking = self
+            .size()
+            .max(WRITE_SIZE)
+            .saturating_sub(self.buffer.len());
+        append(&mut self.buffer, &vec![0; lacking]);
+        match socket.read(&mut self.buffer[self.unread.end..]) {
+            Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
+            Ok(length) => self.unread.end += length,
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                return Err(ErrorKind::TimedOut.into());
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
 }
 
 /// The scanner's end of the stream.
@@ -248,7 +305,8 @@ impl FeedWriter {
 }
 
 fn append_frame(out: &mut Secret, head: &Head, cert: &[u8], key: &[u8]) {
-    let head = homing_wire::upgrade::encode(head);
+    // A path that is not UTF-8 gives an empty head, which the main process rejects.
+    let head = postcard::to_extend(head, Vec::with_capacity(256)).unwrap_or_default();
     let lengths = [&head[..], cert, key].map(|part| (part.len() as u32).to_le_bytes());
     for part in [lengths.as_flattened(), &head[..], cert, key] {
         append(out, part);
@@ -283,4 +341,49 @@ fn frames_stay_as_running_keepers_send_them() {
         append_frame(&mut frame, &head, b"CERT", b"KEY");
         assert_eq!(*frame, [&lengths[..], bytes, b"CERTKEY"].concat());
     }
+}
+
+#[test]
+fn the_first_format_is_read_wherever_the_stream_is_cut() {
+    let stream = include_bytes!("../../../../tests/golden/takeover/scan-1");
+    for cut in 0..stream.len() {
+        let mut socket = stream[..cut].chain(&stream[cut..]);
+        let mut frames = Frames::default();
+        let mut written = Secret::default();
+        while let Ok((head, (cert, key))) = frames.read(&mut socket) {
+            append_frame(&mut written, &head, &cert, &key);
+        }
+        assert_eq!(written[..], stream[..], "{cut}");
+        assert!(
+            frames.buffer[..stream.len()].iter().all(|&byte| byte == 0),
+            "{cut}"
+        );
+    }
+
+    let (ours, mut theirs) = UnixStream::pair().unwrap();
+    theirs.write_all(stream).unwrap();
+    let mut feed = Feed::open(ours).unwrap();
+    assert_eq!(feed.pairs()[0].key, Path::new("/live/*/key"));
+    assert!(feed.has_news(Duration::ZERO));
+    let changes = Vec::from_iter(std::iter::from_fn(|| feed.next_change().unwrap()));
+    let [
+        Change::Read {
+            source: 0,
+            stamp: 300,
+            content: good,
+        },
+        Change::Read { content: bad, .. },
+        Change::Gone {
+            source: 0,
+            cert: gone,
+        },
+    ] = &changes[..]
+    else {
+        panic!("{changes:?}");
+    };
+    assert_eq!(good.files.clone().unwrap(), ("CERT".into(), "KEY".into()));
+    let error = bad.chain().err().unwrap();
+    assert_eq!(error.to_string(), "/live/b/key: Permission denied");
+    assert_eq!(error.setting(), "ssl_server_key_file");
+    assert_eq!(gone, Path::new("/live/c/cert"));
 }

@@ -11,6 +11,7 @@ use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify, WatchDescriptor};
 use nix::sys::statfs::statfs;
 
 use super::watches::Watches;
+use crate::tls::pace::Pace;
 
 /// The smallest default of `fs.inotify.max_user_watches`.
 const USUAL_LIMIT: usize = 8192;
@@ -146,8 +147,10 @@ impl Notifier {
 
 impl Drop for Notifier {
     fn drop(&mut self) {
+        let mut pace = Pace::begin();
         // Closing the descriptor would remove all watches in one system call, which keeps sessions off that CPU.
         for watch in self.paths.descriptors() {
+            pace.give_way();
             self.unwatch(watch);
         }
     }

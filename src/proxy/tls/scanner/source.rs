@@ -15,13 +15,15 @@ use std::rc::Rc;
 use homing_core::Mono;
 use homing_os::clock;
 use homing_os::files::FileIdentity;
+use homing_os::wiping_allocator::release_free_memory;
 use homing_settings::Certificate;
 use nix::sys::inotify::WatchDescriptor;
 
 use super::feed::{FeedWriter, Stamp};
 use super::notifier::Notifier;
-use crate::tls::certificate_files::{Content, MAX_FOUND, PatternFault, are_few};
-use crate::tls::certificate_pattern::{Found, Pattern, is_absent};
+use crate::tls::certificate_files::{Content, FEW, MAX_FOUND, PatternFault, are_few};
+use crate::tls::certificate_pattern::{Found, Pattern, is_absent, strip_root};
+use crate::tls::pace::Pace;
 
 const SEARCH_INTERVAL: u64 = 3600 * Mono::SECOND;
 /// The pause that each polled file adds: about 500 times what its `stat` takes.
@@ -32,7 +34,7 @@ const MAX_PAUSE: u64 = 45 * Mono::SECOND;
 const UNKNOWN: Stamp = 0;
 
 /// A pair of files as the main process knows it.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Known {
     cert: Stamp,
     key: Stamp,
@@ -128,7 +130,10 @@ impl Source {
     /// watches, and finds what has changed meanwhile.
     fn read_all(&mut self, pattern: &Pattern, feed: &mut FeedWriter) -> io::Result<()> {
         self.has_read_all = true;
-        for found in pattern.walk() {
+        let mut all = Vec::new();
+        let mut pace = Pace::begin();
+        for found in pattern.walk_quickly() {
+            pace.give_way();
             let Found::Pair(pair) = found else {
                 continue;
             };
@@ -137,7 +142,7 @@ impl Source {
             if is_unread && is_absent(&content.pair.cert) {
                 continue;
             }
-            if self.known.len() >= MAX_FOUND {
+            if all.len() >= MAX_FOUND {
                 self.is_over_limit = true;
                 break;
             }
@@ -148,9 +153,10 @@ impl Source {
                 ..Known::default()
             };
             feed.send_content(self.index, known.cert, &content)?;
-            self.known
-                .insert(self.relative(&content.pair.cert).into(), known);
+            all.push((self.relative(&content.pair.cert).into(), known));
         }
+        // A tree that is built at once has full nodes, and so half the size.
+        self.known = BTreeMap::from_iter(all);
         Ok(())
     }
 
@@ -173,6 +179,9 @@ impl Source {
         }
         self.search(pattern, pattern.root(), feed)?;
         self.plan_poll(now);
+        if self.known.len() > FEW {
+            release_free_memory();
+        }
         Ok(())
     }
 
@@ -218,8 +227,7 @@ impl Source {
     /// `path` without the pattern's root, which would take megabytes if each file repeated it.
     fn relative<'p>(&self, path: &'p Path) -> &'p Path {
         let root = self.pattern.as_ref().map(Pattern::root);
-        root.and_then(|root| path.strip_prefix(root).ok())
-            .unwrap_or(path)
+        root.and_then(|root| strip_root(path, root)).unwrap_or(path)
     }
 
     /// The folder of `cert`, if the pattern can match no other file in it. Polling the file then covers the folder.
@@ -239,7 +247,9 @@ impl Source {
             self.polled_folders.remove(&folder);
         }
         below(&mut self.known, searched).for_each(|(_, known)| known.is_found = false);
+        let mut pace = Pace::begin();
         for found in pattern.walk_from(start) {
+            pace.give_way();
             match found {
                 Found::Folder(folder) => self.cover(folder.into()),
                 Found::Pair(pair) => self.compare(pair, feed)?,
@@ -283,8 +293,11 @@ impl Source {
         }
         let cert = pair.cert.as_path();
         let relative = self.relative(cert);
-        let (name, before) = self.known.remove_entry(relative).unzip();
-        if self.known.len() >= MAX_FOUND {
+        let entry = self.known.get_key_value(relative);
+        let (name, before) = entry
+            .map(|(name, known)| (Rc::clone(name), known.clone()))
+            .unzip();
+        if before.is_none() && self.known.len() >= MAX_FOUND {
             self.is_over_limit = true;
             return Ok(());
         }
@@ -396,14 +409,13 @@ mod tests {
     use std::os::unix::net::UnixStream;
 
     use super::*;
-    use crate::tls::certificate_files::FEW;
     use crate::tls::scanner::{Change, Feed};
 
     /// Scans once, and returns the contents of each pair that is sent, or "gone".
     fn changes(source: &mut Source, rejected: &[Stamp], minute: u64) -> Vec<String> {
         let (ours, theirs) = UnixStream::pair().unwrap();
         let receiver = std::thread::spawn(move || {
-            let feed = Feed::open(theirs).unwrap();
+            let mut feed = Feed::open(theirs).unwrap();
             let describe = |change| match change {
                 Change::Read { content, .. } => {
                     let (cert, key) = content
