@@ -1,6 +1,6 @@
 //! One connection to a backend, for one transaction.
 //!
-//! A reused connection gets XCLIENT, LHLO, MAIL and RCPT in one write. It is on trial until it has decided about a
+//! A reused connection gets all commands up to RCPT in one write. It is on trial until it has decided about a
 //! recipient. If it fails before that, a new connection takes its place, and the client sees only that one's answers.
 
 use std::collections::VecDeque;
@@ -44,8 +44,11 @@ enum Stage {
     Greeting,
     /// The answers to this many XCLIENT are due.
     Xclient(usize),
-    /// A reused connection owes the answers to this many XCLIENT, and then that to LHLO. MAIL is sent too.
-    Resuming(usize),
+    /// A reused connection owes the answers to this many XCLIENT, and then perhaps that to LHLO. MAIL is sent too.
+    Resuming {
+        xclients: usize,
+        has_lhlo: bool,
+    },
     /// A reused connection without XCLIENT owes the answer to LHLO. Like XCLIENT's 220, its list shows that no surplus
     /// 250 of the last transaction has shifted the answers. Otherwise RCPT's could pass for that to the message.
     Probing {
@@ -165,20 +168,29 @@ impl Backend {
         if !matches!(self.stage, Stage::Greeting) {
             return;
         }
+        let knows_name = idle.knows_name(&context.origin);
         self.dialogue.capabilities = idle.capabilities;
         self.dialogue.pause();
         self.is_on_trial = true;
         self.deadline = Some(context.now + TRIAL_TIMEOUT.min(self.timeout.of_step()));
-        let commands = self.send_xclient(&context.origin);
-        // Behind XCLIENT it keeps Dovecot's Received header as it is on a new connection.
-        self.dialogue
-            .say(&[b"LHLO ", context.origin.hello.own.as_bytes()]);
-        if commands == 0 {
+        let origin = &context.origin;
+        let name = if knows_name {
+            ""
+        } else {
+            &*origin.hello.client
+        };
+        let xclients = self.send_xclient(origin, name);
+        // Behind XCLIENT's HELO it keeps Dovecot's Received header as it is on a new connection.
+        let has_lhlo = !knows_name || xclients == 0;
+        if has_lhlo {
+            self.dialogue.say(&[b"LHLO ", origin.hello.own.as_bytes()]);
+        }
+        if xclients == 0 {
             self.stage = Stage::Probing { has_list: false };
         } else if let Err(failure) = self.send_mail() {
             self.fail(failure, verdicts, context);
         } else {
-            self.stage = Stage::Resuming(commands);
+            self.stage = Stage::Resuming { xclients, has_lhlo };
         }
         self.go_on(verdicts, context);
     }
@@ -211,14 +223,12 @@ impl Backend {
             && (!self.has_sent_xclient || self.dialogue.capabilities.has("XCLIENT"));
         match self.reusable_for {
             Some(fields) if can_resume && self.dialogue.input.len() == 0 => {
-                let capabilities = take(&mut self.dialogue.capabilities);
-                context.act(Action::Cache(
-                    self.id,
-                    IdleSession {
-                        capabilities,
-                        fields,
-                    },
-                ));
+                let session = IdleSession {
+                    capabilities: take(&mut self.dialogue.capabilities),
+                    fields,
+                    client_name: context.origin.hello.client.clone(),
+                };
+                context.act(Action::Cache(self.id, session));
                 self.stage = Stage::Over(None);
             }
             _ => self.quit(context),
@@ -284,7 +294,7 @@ impl Backend {
             }
             Step::Line(line) => {
                 let reply = Reply::of(&line).ok_or_else(|| Failure::Protocol(shown(&line)))?;
-                if !reply.is_last && matches!(self.stage, Stage::Resuming(_)) {
+                if !reply.is_last && matches!(self.stage, Stage::Resuming { .. }) {
                     return Ok(());
                 }
                 if let Stage::Probing { has_list } = &mut self.stage {
@@ -313,7 +323,7 @@ impl Backend {
     /// The capabilities are known: sends XCLIENT if that is still due, or else MAIL.
     fn begin(&mut self, origin: &Origin) -> Result<(), Failure> {
         if !self.has_sent_xclient
-            && let commands @ 1.. = self.send_xclient(origin)
+            && let commands @ 1.. = self.send_xclient(origin, &origin.hello.client)
         {
             self.stage = Stage::Xclient(commands);
             return Ok(());
@@ -321,13 +331,13 @@ impl Backend {
         self.send_mail()
     }
 
-    /// Names the client, as far as the backend offers that. Returns the number of commands.
-    fn send_xclient(&mut self, origin: &Origin) -> usize {
+    /// Names the client, as far as the backend offers that. An empty `name` is omitted. Returns the number of commands.
+    fn send_xclient(&mut self, origin: &Origin, name: &str) -> usize {
         let ttl = origin.ttl.to_string();
         let port = origin.client.port().to_string();
         let address = address_field(origin.client.ip());
         let all = [
-            ("HELO", origin.hello.client.as_bytes()),
+            ("HELO", name.as_bytes()),
             ("PROTO", b"LMTP"),
             ("SESSION", self.session.as_bytes()),
             ("CLIENT-TRANSPORT", origin.transport().as_bytes()),
@@ -402,9 +412,15 @@ impl Backend {
                 self.dialogue.ask_for_capabilities();
             }
             Stage::Xclient(count) if answer.is_positive() => self.stage = Stage::Xclient(count - 1),
-            Stage::Resuming(0) if is_accepted => self.stage = Stage::Mail,
-            Stage::Resuming(count @ 1..) if &answer.code == b"220" => {
-                self.stage = Stage::Resuming(count - 1)
+            Stage::Resuming { xclients: 0, .. } if is_accepted => self.stage = Stage::Mail,
+            &Stage::Resuming {
+                xclients: count @ 1..,
+                has_lhlo,
+            } if &answer.code == b"220" => {
+                self.stage = match count - 1 {
+                    0 if !has_lhlo => Stage::Mail,
+                    xclients => Stage::Resuming { xclients, has_lhlo },
+                };
             }
             Stage::Probing { has_list: true } if is_accepted => return self.send_mail(),
             // The backend may limit the messages of a connection.
@@ -502,7 +518,7 @@ impl Backend {
     fn go_on(&mut self, verdicts: &mut Verdicts, context: &mut Context) {
         while !self.queued.is_empty() {
             let may_ask = match &self.stage {
-                Stage::Resuming(_) | Stage::Mail => self.pipelines(),
+                Stage::Resuming { .. } | Stage::Mail => self.pipelines(),
                 Stage::Recipients => self.asked.is_empty() || self.pipelines(),
                 Stage::Refused(refusal) => {
                     let refused = |it: Rcpt| (it.hold, Verdict::Answered(refusal.clone()));
@@ -609,7 +625,8 @@ impl Backend {
         if self.deadline.is_none_or(|at| at > context.now) {
             return;
         }
-        if matches!(self.stage, Stage::Resuming(_) | Stage::Probing { .. }) && self.redial(context)
+        if matches!(self.stage, Stage::Resuming { .. } | Stage::Probing { .. })
+            && self.redial(context)
         {
             return;
         }

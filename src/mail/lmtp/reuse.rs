@@ -4,6 +4,7 @@ use std::net::Ipv4Addr;
 
 use crate::backend_dialogue::Capabilities;
 use crate::origin::Origin;
+use crate::outbound::Word;
 
 /// Ends a connection between two transactions.
 pub const QUIT: &[u8] = b"QUIT\r\n";
@@ -47,11 +48,19 @@ fn is_well_formed(name: &str) -> bool {
 pub struct IdleSession {
     pub(super) capabilities: Capabilities,
     pub(super) fields: ClientFields,
+    /// The name in the last client's LHLO.
+    pub(super) client_name: Word,
 }
 
 impl IdleSession {
     /// Whether a client with these fields overwrites all that the backend knows of the previous client.
     pub fn suits(&self, fields: ClientFields) -> bool {
         self.fields == fields
+    }
+
+    /// Whether the backend has this client's name already, and needs neither HELO in XCLIENT nor LHLO behind it.
+    /// Dovecot and Homing keep both names across an XCLIENT, and only they offer XRCPTFORWARD.
+    pub(super) fn knows_name(&self, origin: &Origin) -> bool {
+        self.client_name == origin.hello.client && self.capabilities.has("XRCPTFORWARD")
     }
 }

@@ -31,6 +31,7 @@ const MAX_FAULTS: u8 = 10;
 const IDLE: Duration = Duration::from_mins(5);
 
 const TOO_LARGE: &str = "Message size exceeds fixed maximum message size";
+const SENDER_OK: &str = "250 2.1.0 OK";
 const NO_MAIL: &str = "503 5.5.0 MAIL needed first";
 
 /// What the client's next bytes are.
@@ -461,7 +462,7 @@ impl Lmtp {
             count => format!("{}:T{count}", context.origin.session),
         };
         self.transaction = Some(Transaction::new(Arc::clone(&self.policy), id, sender));
-        self.replies.say("250 2.1.0 OK", context);
+        self.replies.say(SENDER_OK, context);
         Ok(())
     }
 
@@ -588,6 +589,12 @@ impl Dialogue for Lmtp {
 
     fn is_delivering(&self) -> bool {
         self.mode == Mode::Delivering || !self.overdue.backends.is_empty()
+    }
+
+    /// Only the answer to MAIL waits, for that to a pipelined RCPT (RFC 2920, section 3.2). A late answer to a message
+    /// could double it.
+    fn may_delay(&self, unsent: &[u8]) -> bool {
+        !self.replies.is_empty() && unsent.strip_suffix(b"\r\n") == Some(SENDER_OK.as_bytes())
     }
 
     fn deadline(&self) -> Option<Duration> {

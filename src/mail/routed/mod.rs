@@ -362,6 +362,11 @@ pub trait Dialogue: Send {
         false
     }
 
+    /// Whether the `unsent` bytes for the client may wait up to a tick, to share a packet with an answer that is due.
+    fn may_delay(&self, _unsent: &[u8]) -> bool {
+        false
+    }
+
     /// When [`Event::Tick`] is due, by [`Context::now`]. `None`: never.
     fn deadline(&self) -> Option<Duration>;
 }

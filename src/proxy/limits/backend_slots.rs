@@ -74,6 +74,12 @@ impl BackendLoad {
         self.idle.len()
     }
 
+    fn is_crowded(&self, now: Mono) -> bool {
+        self.ungreeted
+            .iter()
+            .any(|dialled| now >= dialled.after(CROWDED_AFTER))
+    }
+
     fn end_wait_for_greeting(&mut self, dialled: Option<Mono>) {
         if let Some(position) = self.ungreeted.iter().position(|at| Some(*at) == dialled) {
             self.ungreeted.swap_remove(position);
@@ -135,6 +141,14 @@ impl BackendSlots {
             has_fixed_limit: configured_limit != 0,
             is_unanswered: false,
         })
+    }
+
+    /// Whether a delivery seems to wait for a process at the backend, which an idle connection may occupy.
+    pub fn is_crowded(&self, backend: BackendId, now: Mono) -> bool {
+        self.loads
+            .lock()
+            .get(&backend)
+            .is_some_and(|load| load.is_crowded(now))
     }
 
     pub fn write_metrics(&self, out: &mut Exposition) {
@@ -234,11 +248,7 @@ impl BackendSlot {
         let load = loads.get_mut(&self.backend)?;
         load.complete(now);
         let idle = load.count_idle();
-        let is_crowded = load
-            .ungreeted
-            .iter()
-            .any(|dialled| now >= dialled.after(CROWDED_AFTER));
-        if is_crowded || idle >= max_idle || load.count + idle > self.limit {
+        if load.is_crowded(now) || idle >= max_idle || load.count + idle > self.limit {
             return None;
         }
         let claim = Arc::new(IdleClaim {

@@ -403,7 +403,9 @@ impl Client {
             }
             self.links.values_mut().for_each(|it| it.flush(env.io));
         }
-        self.flush(env.io);
+        if !self.dialogue.may_delay(&self.out) {
+            self.flush(env.io);
+        }
         if let (Some(stream), State::Closing(closing)) = (&self.stream, &self.state)
             && closing.is_over(stream, self.has_finished, env.io)
         {
@@ -413,6 +415,7 @@ impl Client {
         if is_over {
             self.discard(env);
             self.release_all(env);
+            self.end_own_idle_links(env);
         }
         let sockets = usize::from(!is_over) + self.links.len();
         let message = self.message.as_ref();
@@ -493,7 +496,10 @@ impl Client {
         let links = self.links.values().filter_map(|it| it.next_due(now));
         let listing = self.listing.as_ref().map(|_| now.after(1));
         let dials = self.pending_dials.first().map(|_| now.after(1));
-        let others = [own, dialogue, listing, dials].into_iter().flatten();
+        let delayed = self.out.first().map(|_| now.after(1));
+        let others = [own, dialogue, listing, dials, delayed]
+            .into_iter()
+            .flatten();
         holds.chain(links).chain(others).min()
     }
 
@@ -528,6 +534,7 @@ impl Client {
             }
             _ => {}
         }
+        self.flush(env.io);
         self.tick_links(env);
         self.tick_holds(env);
         self.tick_dials(env);

@@ -15,8 +15,9 @@ use crate::limits::backend_slots::BackendSlot;
 
 /// How long a backend may take to close after its goodbye.
 const PARTING: Duration = Duration::from_secs(5);
-/// Shorter pieces are joined with their neighbours: the copy costs less than another packet.
-const SHORT: usize = 16 * 1024;
+/// Pieces are gathered for one write until they have this many bytes. The kernel passes as much through its stack at
+/// once, and the copy costs less than another pass.
+const FULL_WRITE: usize = 64 * 1024;
 
 /// One connection to a backend.
 pub(super) struct RoutedLink {
@@ -127,19 +128,12 @@ impl RoutedLink {
     }
 
     pub fn queue(&mut self, bytes: Vec<u8>) {
-        match self.out.last_mut() {
-            Some(last)
-                if last.len() + bytes.len() <= 2 * SHORT && last.len().min(bytes.len()) < SHORT =>
-            {
-                last.extend_from_slice(&bytes);
-            }
-            _ => self.out.push(bytes),
-        }
+        self.out.push(bytes);
     }
 
-    /// Whether fewer than `most` bytes wait for it. If not, an event follows.
+    /// Whether fewer than `most` bytes wait in the driver. If not, an event follows.
     pub fn has_room(&mut self, most: usize, io: &mut dyn Driver) -> bool {
-        if self.out.iter().map(Vec::len).sum::<usize>() >= SHORT {
+        if self.out.iter().map(Vec::len).sum::<usize>() >= FULL_WRITE {
             self.flush(io);
         }
         io.has_room(self.sock(), most)
@@ -149,7 +143,10 @@ impl RoutedLink {
         if let Some(slot) = self.slot.as_mut().filter(|_| !self.out.is_empty()) {
             slot.set_unanswered(true);
         }
-        for bytes in self.out.drain(..) {
+        if self.out.len() > 1 {
+            self.out = vec![self.out.concat()];
+        }
+        if let Some(bytes) = self.out.pop() {
             self.upstream.send(Secret::new(bytes), io);
         }
         self.is_finishing = self.is_finishing && !self.upstream.half_close(io);

@@ -20,7 +20,7 @@ use super::context::LinkOwner;
 use super::link::RoutedLink;
 use crate::backend::link::BackendLink;
 use crate::config::routed_service::RoutedService;
-use crate::limits::backend_slots::IdleSlot;
+use crate::limits::backend_slots::{BackendSlots, IdleSlot};
 use crate::sockets::lingering::close_at_once;
 
 /// How long a connection waits for the next delivery, as in Postfix. It occupies a process at the backend meanwhile.
@@ -179,22 +179,38 @@ impl LinkCache {
         }
     }
 
-    /// Ends the connections that no delivery may use any more.
+    /// Ends the connections that no delivery may use any more, and those whose process another delivery waits for.
     pub fn sweep(
         &mut self,
         snapshot: &Snapshot,
+        slots: &BackendSlots,
         owners: &mut Slab<LinkOwner>,
         io: &mut dyn Driver,
         now: Mono,
     ) {
         self.idle.retain(|backend, links| {
             let standing = BackendStanding::of(*backend, snapshot);
-            let useless = links.extract_if(.., |idle| !idle.is_usable(standing.as_ref(), now));
+            let is_crowded = slots.is_crowded(*backend, now);
+            let useless = links.extract_if(.., |idle| {
+                is_crowded || !idle.is_usable(standing.as_ref(), now)
+            });
             self.parting
                 .extend(useless.map(|idle| quit(idle.link, io, now)));
             !links.is_empty()
         });
         self.close_where(|link| link.is_overdue(now), owners, io);
+    }
+
+    /// Ends the idle connections that began with this PROXY header.
+    pub fn end_with_header(&mut self, header: &ProxyHeader, io: &mut dyn Driver, now: Mono) {
+        for links in self.idle.values_mut() {
+            let tied = links.extract_if(.., |idle| {
+                let terms = idle.link.terms.as_ref();
+                terms.is_some_and(|terms| terms.key.header == *header)
+            });
+            self.parting
+                .extend(tied.map(|idle| quit(idle.link, io, now)));
+        }
     }
 
     /// Ends all idle connections, and accepts only those that `newer` would open.

@@ -185,7 +185,14 @@ impl RoutedClients {
     pub fn sweep_cache(&mut self, thread: &mut ThreadResources, now: Mono) {
         let RoutedResources { cache, links, .. } = &mut self.common;
         if !cache.is_empty() && thread.placement.permit().lapse().is_none() {
-            cache.sweep(&thread.placement.snapshot(), links, &mut *thread.io, now);
+            let slots = &thread.link.proxy.routed.backend_slots;
+            cache.sweep(
+                &thread.placement.snapshot(),
+                slots,
+                links,
+                &mut *thread.io,
+                now,
+            );
         }
     }
 

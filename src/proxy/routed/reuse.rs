@@ -93,6 +93,17 @@ impl Client {
         }
     }
 
+    /// Ends the idle connections whose PROXY header names this client. Nobody can use them once it has gone.
+    pub fn end_own_idle_links(&self, env: &mut RoutedContext<'_>) {
+        if !env.common.cache.is_empty()
+            && self.service.link.any(|config| config.mail_backend_haproxy)
+            && env.placement.permit().lapse().is_none()
+        {
+            let header = Caller::Client(&self.context.origin, None).header(true);
+            env.common.cache.end_with_header(&header, env.io, env.now);
+        }
+    }
+
     /// Exchanges the slot of a connection's delivery for that of an idle one. `None`: the connection is not to be kept.
     fn idle_slot(&mut self, id: UpstreamId, env: &mut RoutedContext<'_>) -> Option<IdleSlot> {
         let link = self.links.get_mut(&id)?;
