@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use homing_mail::check::Route;
 use homing_mail::dialogue::backend::StartTls;
-use homing_mail::lmtp::{BackendTimeout, Lmtp, Policy};
+use homing_mail::lmtp::{BackendTimeout, IdleSession, Lmtp, Policy};
 use homing_mail::routed::{
     Action, Context, Dialogue, Event, HoldId, Outcome, Peer, Place, Target, UpstreamFailure,
     UpstreamId,
@@ -20,8 +20,12 @@ use super::requests::context;
 #[derive(Default)]
 struct Backend {
     has_chunking: bool,
+    has_xclient: bool,
     unread: Vec<u8>,
-    commands: usize,
+    /// LHLO has come, on this connection.
+    is_greeted: bool,
+    /// MAIL has come, in this transaction.
+    has_sender: bool,
     recipients: usize,
     /// Within a message: the bytes of its chunk, or `None` behind DATA.
     message: Option<Option<usize>>,
@@ -49,14 +53,25 @@ impl Backend {
             !line.trim_end_matches("\r\n").contains(['\r', '\n', '\0']),
             "{line:?}"
         );
-        self.commands += 1;
+
         let words: Vec<&str> = line.split([' ', '\r']).collect();
         Some(
-            match (words[0], self.commands, self.has_message) {
-                ("LHLO", 1, _) if self.has_chunking => {
-                    "250-b\r\n250-CHUNKING\r\n250 PIPELINING\r\n"
-                }
-                ("LHLO", 1, _) | ("MAIL", 2, _) | ("QUIT", ..) => "250 OK\r\n",
+match (words[0], self.has_sender, self.has_message) {
+("LHLO", false, _) => {
+self.is_greeted = true;
+match (self.has_chunking, self.has_xclient) {
+(true, true) => "250-b\r\n250-CHUNKING\r\n250-XCLIENT ADDR HELO\r\n250-XRCPTFORWARD\r\n250 PIPELINING\r\n",
+(true, false) => "250-b\r\n250-CHUNKING\r\n250 PIPELINING\r\n",
+(false, true) => "250-b\r\n250-XCLIENT ADDR HELO\r\n250 PIPELINING\r\n",
+(false, false) => "250 OK\r\n",
+}
+}
+("XCLIENT", false, _) if self.has_xclient => "220 b\r\n",
+("MAIL", false, _) if self.is_greeted => {
+self.has_sender = true;
+"250 OK\r\n"
+}
+("QUIT", ..) => "250 OK\r\n",
                 ("RCPT", _, false) if line.contains("<x") => "550 No\r\n",
                 ("RCPT", _, false) => {
                     self.recipients += 1;
@@ -84,6 +99,8 @@ struct Shell {
     /// Each hold with the last byte of its backend's address.
     holds: BTreeMap<HoldId, u8>,
     backends: BTreeMap<UpstreamId, (u8, Backend)>,
+    /// The idle connection to each backend.
+    idle: BTreeMap<u8, (IdleSession, Backend)>,
     /// What backends have said, and the proxy has not read.
     answers: VecDeque<(UpstreamId, String)>,
     spool: Vec<u8>,
@@ -110,6 +127,17 @@ impl Shell {
                 return;
             }
         }
+    }
+
+    fn dial(&mut self, id: UpstreamId, host: u8) {
+        let backend = Backend {
+            has_chunking: host.is_multiple_of(2),
+            has_xclient: host >= 2,
+            ..Backend::default()
+        };
+        self.backends.insert(id, (host, backend));
+        self.answers.push_back((id, "220 b\r\n".to_owned()));
+        self.tell(Event::Connected(id));
     }
 
     fn act(&mut self, action: Action) {
@@ -142,14 +170,38 @@ impl Shell {
                 };
                 self.tell(Event::Placed(id, Ok(place)));
             }
-            Action::Dial(id, hold) => {
+            Action::Dial(id, hold) => self.dial(id, self.holds[&hold]),
+            Action::Reuse(id, hold, fields) => {
                 let host = self.holds[&hold];
-                let backend = Backend {
-                    has_chunking: host.is_multiple_of(2),
-                    ..Backend::default()
-                };
-                self.backends.insert(id, (host, backend));
-                self.answers.push_back((id, "220 b\r\n".to_owned()));
+                match self.idle.remove(&host) {
+                    Some((session, backend)) if session.suits(fields) => {
+                        self.backends.insert(id, (host, backend));
+                        self.tell(Event::Reused(id, session));
+                    }
+                    _ => self.dial(id, host),
+                }
+            }
+            Action::Redial(id, _) => {
+                if let Some((host, backend)) = self.backends.remove(&id) {
+                    assert!(
+                        backend.message.is_none() && !backend.has_message,
+                        "a message is repeated"
+                    );
+                    self.answers.retain(|(from, _)| *from != id);
+                    self.dial(id, host);
+                }
+            }
+            Action::Cache(id, session) => {
+                if let Some((host, mut backend)) = self.backends.remove(&id) {
+                    assert!(
+                        backend.has_message || backend.has_lied,
+                        "a transaction is open"
+                    );
+                    backend.has_sender = false;
+                    backend.has_message = false;
+                    backend.recipients = 0;
+                    self.idle.insert(host, (session, backend));
+                }
             }
             Action::Keep(id) => self.tell(Event::Kept(id)),
             Action::Release(id, outcome, _) => {
@@ -222,7 +274,7 @@ pub fn lmtp(script: &[u8]) -> bool {
         },
         greeting: "Homing ready.".to_owned(),
         adds_received: true,
-        reuses_connections: false,
+        reuses_connections: script.len() % 8 < 6,
         detail_delimiters: "+".to_owned(),
         offers_utf8: true,
     };
@@ -232,6 +284,7 @@ pub fn lmtp(script: &[u8]) -> bool {
             context: context(),
             holds: BTreeMap::new(),
             backends: BTreeMap::new(),
+            idle: BTreeMap::new(),
             answers: VecDeque::new(),
             spool: Vec::new(),
             is_slow: false,

@@ -92,6 +92,9 @@ fn deliver_as_new_client(mta: &mut PlainClient, number: u16, storage: &Path) -> 
     assert_eq!(copies.len(), 1);
     let text = fs::read_to_string(copies[0].path()).unwrap();
     assert_eq!(text.matches(&format!("([{address}])")).count(), 2, "{text}");
+    // The backend names the proxy, as on a new connection.
+    assert_eq!(text.matches("from mta.example ").count(), 1, "{text}");
+    assert!(!text.contains("from unknown "), "{text}");
     let session = text
         .lines()
         .find_map(|line| line.strip_prefix("\tid "))

@@ -208,7 +208,17 @@ fn a_delivery_and_a_command_at_the_former_address_fail_temporarily() {
             world.command(&proxy, "sessions").contains("bob")
         });
         world.serve(&[(0, 12)]);
-        proxy.wait_log(&format!("accepts logins at {}", world.site.address(12)));
+        // These deliveries keep an idle connection at the former address.
+        let mut steady = Client::connect(own, LMTP);
+        steady.ask("LHLO mx.test", "250 ");
+        let moved = format!("accepts logins at {}", world.site.address(12));
+        slowly("the new address", || {
+            steady.ask(
+                "RSET\r\nMAIL FROM:<>\r\nRCPT TO:<cem>\r\nBDAT 2 LAST\r\n\r\nVRFY cem",
+                "252 ",
+            );
+            proxy.0.log().contains(&moved)
+        });
         command.join().unwrap()
     });
     assert_eq!(status, Some(EX_TEMPFAIL), "{output}");
@@ -221,7 +231,9 @@ fn a_delivery_and_a_command_at_the_former_address_fail_temporarily() {
     let reply = mta.ask("Subject: second\r\n\r\n.", "");
     assert!(reply.starts_with("250 "), "{reply}");
     slowly("the log of the delivery", || {
-        new.log_text().contains("saved mail")
+        new.log_text()
+            .lines()
+            .any(|line| line.contains("lmtp(ann)") && line.contains("saved mail"))
     });
     let (subjects, _) = new.doveadm(&["fetch", "-u", "ann", "hdr.subject", "all"]);
     assert_eq!(subjects.trim(), "hdr.subject: second");

@@ -3,6 +3,7 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixStream;
+use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use socket2::{Domain, Socket, Type};
@@ -384,7 +385,29 @@ fn a_fenced_proxy_resets_its_deliveries_and_defers_new_ones() {
         envelope(&mut connect(&tier), &["ann"]) == ["250"]
     });
     let mut client = hang(&tier, "ann");
+    let is_elsewhere = |name: &String| {
+        assert_eq!(envelope(&mut connect(&tier), &[name]), ["250"]);
+        home(&tier, name).address != home(&tier, "ann").address
+    };
+    let other = names_for_both_backends()
+        .into_iter()
+        .find(is_elsewhere)
+        .unwrap();
     tier.proxies[1..].iter_mut().for_each(|it| it.kill());
+    let mut steady = connect(&tier);
+    wait_until("a reused connection carries no more mail", || {
+        // Often enough to keep the connection, which is then idle when the lease lapses.
+        std::thread::sleep(Duration::from_millis(200));
+        envelope(&mut steady, &[&other]) == ["451"] || {
+            send(&mut steady, b"hello\r\n");
+            codes(&mut steady, 1) == ["451"]
+        }
+    });
+    wait_metric(
+        &tier.proxies[0].site,
+        "homing_lmtp_backend_idle_connections",
+        0,
+    );
     assert!(
         client
             .line()

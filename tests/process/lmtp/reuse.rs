@@ -7,7 +7,8 @@ use std::os::unix::net::UnixStream;
 use nix::sys::signal::Signal;
 
 use crate::process::rig::lmtp_backend::{
-    Fault, LmtpBackend, codes, connect, deliver, envelope, hang, lmtp_tier, send, wait_metric,
+    Fault, LmtpBackend, codes, connect, deliver, envelope, hang, hello, lmtp_tier, send,
+    wait_metric,
 };
 use crate::process::rig::stage::{give, metric};
 use homing_kit::standalone::client::Client;
@@ -150,13 +151,13 @@ fn the_setting_turns_reuse_off_and_on() {
         .start();
     let mut client = connect(&tier);
     deliver_until(&tier, &mut client, REUSES);
-    reload(&mut tier, "0");
+    reload(&mut tier, "lmtp_backend_idle_connections", "0");
     wait_until("the client's thread has the new setting", || {
         deliver_once(&tier, &mut client);
         count(&tier, IDLE) == 0
     });
     assert_no_reuse(&tier, &mut client);
-    reload(&mut tier, "2");
+    reload(&mut tier, "lmtp_backend_idle_connections", "2");
     let reuses = count(&tier, REUSES);
     wait_until("new clients reuse connections", || {
         deliver_once(&tier, &mut connect(&tier));
@@ -164,11 +165,63 @@ fn the_setting_turns_reuse_off_and_on() {
     });
 }
 
-fn reload(tier: &mut Tier<LmtpBackend>, idle_connections: &str) {
-    let proxy = &mut tier.proxies[0];
-    proxy
+#[test]
+fn clients_of_all_threads_share_the_only_connection_that_a_backend_may_have() {
+    let tier = lmtp_tier(1)
+        .set("lmtp_backend_max_connections", "1")
+        .start();
+    let mut clients = Vec::from_iter((0..8).map(|_| connect(&tier)));
+    for client in &mut clients {
+        assert_eq!(envelope(client, &["ann"]), ["250"]);
+        assert_eq!(count(&tier, IDLE), 0);
+        send(client, b"hello\r\n");
+        assert_eq!(codes(client, 1), ["250"]);
+    }
+}
+
+#[test]
+fn a_connection_with_a_proxy_header_serves_one_client_and_ends_with_it() {
+    let tier = lmtp_tier(1)
+        .set("cores", "1")
+        .set("mail_backend_haproxy", "true")
+        .start();
+    let mut first = connect(&tier);
+    let reuses = deliver_until(&tier, &mut first, REUSES);
+    let mut second = connect(&tier);
+    deliver_once(&tier, &mut second);
+    assert_eq!(count(&tier, REUSES), reuses);
+    drop(first);
+    wait_until("no connection outlasts its client", || {
+        deliver_once(&tier, &mut connect(&tier));
+        deliver_once(&tier, &mut second);
+        count(&tier, IDLE) <= 1
+    });
+}
+
+#[test]
+fn no_connection_without_tls_is_reused_once_tls_is_required() {
+    let mut tier = lmtp_tier(1)
+        .set("cores", "1")
+        .set("mail_backend_tls", "\"auto\"")
+        .set("lmtp_max_message_size", "2000000")
+        .start();
+    let mut older = connect(&tier);
+    deliver_until(&tier, &mut older, REUSES);
+    tier.proxies[0]
         .site
-        .change("lmtp_backend_idle_connections", idle_connections);
+        .change("lmtp_max_message_size", "3000000");
+    reload(&mut tier, "mail_backend_tls", "\"starttls\"");
+    wait_until("the thread has the new settings", || {
+        hello(&mut connect(&tier)).contains(&"SIZE 3000000".to_owned())
+    });
+    deliver_once(&tier, &mut older);
+    assert_eq!(count(&tier, IDLE), 0);
+    assert_eq!(envelope(&mut connect(&tier), &["ann"]), ["451"]);
+}
+
+fn reload(tier: &mut Tier<LmtpBackend>, setting: &str, value: &str) {
+    let proxy = &mut tier.proxies[0];
+    proxy.site.change(setting, value);
     proxy.site.write();
     proxy.signal(Signal::SIGHUP);
     proxy.wait_said("reload: done");

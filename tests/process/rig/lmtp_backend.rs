@@ -100,6 +100,7 @@ fn serve(mut socket: &TcpStream, offer: &str, shared: &Shared) -> io::Result<()>
     let (mut reader, mut recipients) = (BufReader::new(socket), Vec::new());
     socket.set_nodelay(true)?;
     socket.write_all(b"220 backend ready\r\n")?;
+    skip_proxy_header(&mut reader)?;
     let mut has_had_mail = false;
     loop {
         let mut line = String::new();
@@ -150,6 +151,17 @@ fn serve(mut socket: &TcpStream, offer: &str, shared: &Shared) -> io::Result<()>
         };
         socket.write_all(answer.as_bytes())?;
     }
+}
+
+/// Skips a PROXY header of version 2, if one comes.
+fn skip_proxy_header(reader: &mut impl BufRead) -> io::Result<()> {
+    if reader.fill_buf()?.starts_with(b"\r") {
+        let mut start = [0; 16];
+        reader.read_exact(&mut start)?;
+        let length = u16::from_be_bytes([start[14], start[15]]);
+        reader.read_exact(&mut vec![0; length.into()])?;
+    }
+    Ok(())
 }
 
 fn read_data(reader: &mut impl BufRead) -> io::Result<Vec<u8>> {
