@@ -59,7 +59,7 @@ impl SiteNames {
         self.neighbours.remove(name);
     }
 
-    /// Whether so many names have gone that those left out would count.
+    /// Whether the names that were left out would count, since most others have gone.
     pub fn is_outdated(&self) -> bool {
         self.is_partial && self.neighbours.len() <= HANDFUL
     }
