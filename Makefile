@@ -10,6 +10,10 @@ FOR_ARCH = $(if $(filter arm64,$(ARCH)),sh dist/for-arm64.sh,$(if $(ARCH),$(erro
 export PATH := /var/cache/homing/tools/bin:$(PATH)
 # Proxies of tests and benches leave this machine's /run/homing/admin alone. For cargo, .cargo/config.toml does that.
 export HOMING_ADMIN_SOCKET :=
+CLIPPY = $(CARGO) clippy --workspace --features interop --all-targets --test beside --test generator_interop
+# The only dependency of the fuzz targets that the workspace lacks.
+CHECK_LIBFUZZER = $(CARGO) check --manifest-path tests/fuzz/Cargo.toml --package libfuzzer-sys \
+    --target-dir $(or $(CARGO_TARGET_DIR),target)
 # Some tests of tests/main.rs, by their names.
 INTEGRATION = $(CARGO) test --workspace --features interop --test integration --
 NEXTEST = env CARGO="$(CARGO)" sh tests/run.sh --test integration
@@ -66,9 +70,10 @@ unit: ## the unit tests; some of them by ONLY=moves
 
 lint: ## rustfmt, clippy and the linters of scripts
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --workspace --features interop --all-targets --test beside --test generator_interop -- -D warnings
+	$(CLIPPY) -- -D warnings
 	$(CARGO) fmt --manifest-path tests/fuzz/Cargo.toml --check
-	$(CARGO) clippy --manifest-path tests/fuzz/Cargo.toml --target-dir $(or $(CARGO_TARGET_DIR),target) -- -D warnings
+	{ $(CHECK_LIBFUZZER) --message-format json && $(CLIPPY) --message-format json -- -D warnings; } \
+	    | tests/lint/fuzz_targets.py
 	$(MAKE) lint-scripts
 	if command -v helm >/dev/null; then helm lint --strict dist/helm/homing --set backends.service=dovecot; fi
 

@@ -153,7 +153,7 @@ fn every_dependency_is_used_by_its_crate() {
     say(&faults);
 }
 
-/// With another version the fuzzers would test other code, and `make lint` would build all its dependents twice.
+/// With another version the fuzzers would test other code.
 #[test]
 fn the_fuzz_targets_lock_the_versions_of_the_program() {
     let [program, fuzz] = [
