@@ -131,6 +131,7 @@ fuzz: ## each codec for SECONDS=60
 # tests/sim/README.md says how to run one seed.
 sim: ## SEEDS=10000 simulated rings of each kind
 	HOMING_SIM_SEEDS=$(SEEDS) $(CARGO) test --profile long-sim -p homing-core --test sim -- --nocapture seeds
+	HOMING_FULL_SIZE=1 $(CARGO) test --profile long-sim -p homing-core --test sim -- --skip seeds
 
 sim-digests: ## whether simulated proxies still write and log what tests/golden/sim has recorded
 	HOMING_SIM_DIGESTS=$(CURDIR)/tests/golden/sim $(MAKE) sim SEEDS=1000
@@ -172,7 +173,8 @@ test-migration-load: ## 200 users migrate from Dovecot 2.3 to 2.4 and back under
 	HOMING_FULL_SIZE=1 $(INTEGRATION) --nocapture migration::users_migrate
 
 test-upgrades: ## upgrades in a row under 5,000 sessions and under lookups, by both drivers; as root
-	HOMING_FULL_SIZE=1 $(INTEGRATION) --test-threads 1 sessions::ten_upgrades load::upgrades_under_load
+	HOMING_FULL_SIZE=1 $(INTEGRATION) --test-threads 1 sessions::ten_upgrades load::upgrades_under_load \
+	    ring::each_of_three_leaves
 	HOMING_FULL_SIZE=1 tests/without_io_uring.py $(INTEGRATION) sessions::ten_upgrades
 
 test-user-map: ## a map of 10 million users, and a million home records

@@ -55,7 +55,7 @@ fn assert_flushed(world: &World, backend: BackendId, seed: u64) {
 
 #[test]
 fn a_proxy_that_stood_still_relays_nothing_to_a_flushed_backend() {
-    for seed in 0..SEEDS {
+    for seed in crate::sample(SEEDS) {
         let (mut world, sleeper) = ring(seed);
         let time = world.rng.pick(&[14, 20, 60]) * SECOND;
         let woken = world.now + time;
@@ -97,7 +97,7 @@ fn a_proxy_that_stood_still_and_finds_nobody_goes_on_alone() {
 
 #[test]
 fn a_proxy_that_was_cut_off_does_not_undo_a_flush() {
-    for seed in 0..SEEDS {
+    for seed in crate::sample(SEEDS) {
         let (mut world, absent) = ring(seed);
         world.isolate(absent);
         world.run_until(world.now + 12 * SECOND);

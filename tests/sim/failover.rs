@@ -19,7 +19,7 @@ use crate::world::World;
 use crate::{Outcome, finish, number, run_all};
 
 /// Seeds of a run that says nothing else.
-const SEEDS: u64 = 12;
+const SEEDS: u64 = 6;
 const ONE_SEED: &str = "HOMING_SIM_HEALTH_SEED";
 
 /// With four, the floor of 50 % would let health take a second one down: only the quorum keeps that in service.

@@ -19,7 +19,7 @@ use crate::world::World;
 use crate::{Outcome, finish, number, run_all};
 
 /// Seeds of a run that says nothing else.
-const SEEDS: u64 = 20;
+const SEEDS: u64 = 10;
 
 /// All but a second process with the same identity, which no majority can tell from the first.
 const FAULTS: [Fault; 14] = [

@@ -94,7 +94,7 @@ fn assert_empty(world: &mut World, backends: &[BackendId], seed: u64) {
 
 #[test]
 fn nobody_is_left_on_a_backend_to_which_users_were_being_moved() {
-    for seed in 0..SEEDS {
+    for seed in crate::sample(SEEDS) {
         let mut world = busy(seed, |_| {});
         send_users(&mut world, backend_ip(0));
         let pause = world.rng.pick(&[0, 10 * MS, SECOND, 3 * SECOND]);
@@ -106,7 +106,7 @@ fn nobody_is_left_on_a_backend_to_which_users_were_being_moved() {
 
 #[test]
 fn nobody_is_left_on_either_of_two_backends_that_die_one_after_the_other() {
-    for seed in 0..SEEDS {
+    for seed in crate::sample(SEEDS) {
         let mut world = busy(seed, |_| {});
         empty(&mut world, backend_ip(0));
         let pause = world.rng.below(2 * SECOND);

@@ -230,7 +230,7 @@ fn the_judge_of_homes_sees_an_outdated_file_at_a_proxy_that_serves_alone() {
 #[test]
 fn a_proxy_that_joins_has_all_records_before_it_serves() {
     const COUNT: usize = 20_000;
-    for seed in 0..2 {
+    for seed in crate::sample(2) {
         let mut world = initialised(seed, false);
         for first in (0..COUNT).step_by(100) {
             world.set_homes(

@@ -243,7 +243,7 @@ fn the_last_commands_count_in_seeds_that_cut_connections_while_proxies_meet() {
 /// Some, or each, have served alone for a while, with what was on their disks.
 #[test]
 fn the_last_orders_count_when_proxies_were_apart() {
-    for seed in 0..40 {
+    for seed in crate::sample(40) {
         let mut world = calm(3);
         world.rng = Rng::new(seed);
         let mut world = power_cut(world, &[MS, 2 * MS, 3 * MS], true);
@@ -271,7 +271,7 @@ const BETWEEN_ALL: [(usize, usize); 6] = [(0, 1), (1, 0), (0, 2), (2, 0), (1, 2)
 /// After a power cut one proxy is cut off from the two others, and serves with an older file.
 #[test]
 fn what_was_ordered_since_a_start_counts_more_than_what_another_one_remembers() {
-    for seed in 0..50 {
+    for seed in crate::sample(50) {
         let mut world = calm(3);
         world.rng = Rng::new(seed);
         let users = 0..20;
@@ -321,7 +321,7 @@ fn what_was_ordered_since_a_start_counts_more_than_what_another_one_remembers() 
 #[test]
 fn proxies_whose_clocks_differ_agree_after_they_were_apart() {
     for skew in [5, 12, 25, 35, 60] {
-        for seed in 0..8 {
+        for seed in crate::sample(8) {
             let mut world = calm(3);
             world.rng = Rng::new(seed);
             world.nodes[1].skew = -skew * SECOND as i64;

@@ -114,6 +114,14 @@ fn scenario_seeds(few: u64) -> u64 {
     few * number("HOMING_SIM_SEEDS", 1).div_ceil(500)
 }
 
+/// The seeds of a scenario: all `count` with `HOMING_FULL_SIZE`, as in `make sim`, and else the first third.
+fn sample(count: u64) -> std::ops::Range<u64> {
+    match std::env::var_os("HOMING_FULL_SIZE") {
+        Some(_) => 0..count,
+        None => 0..count.div_ceil(3),
+    }
+}
+
 /// Runs seeds on all processors. What fails is said at once: a long run may be stopped before its end.
 fn run_all(seeds: std::ops::Range<u64>, run: impl Fn(u64) -> Outcome + Sync) -> Vec<Outcome> {
     use std::sync::atomic::{AtomicU64, Ordering};

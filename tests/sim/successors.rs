@@ -17,7 +17,7 @@ use crate::world::World;
 use crate::{Outcome, finish, number, run_all};
 
 /// `HOMING_SIM_SEEDS` of a run that does not set it. A seed is long, so a fifth as many run of each kind.
-const SEEDS: u64 = 25;
+const SEEDS: u64 = 15;
 const STEP: u64 = 100 * MS;
 const THREE: [usize; 3] = [0, 1, 2];
 

@@ -22,7 +22,7 @@ use crate::world::World;
 use crate::{Outcome, finish, number, run_all};
 
 /// `HOMING_SIM_SEEDS` of a run that does not set it. The tests here take a tenth of that number.
-const SEEDS: u64 = 100;
+const SEEDS: u64 = 50;
 /// How long the old process waits for users who are being moved.
 const MOVES_LIMIT: u64 = 40 * SECOND;
 /// The longest that a proxy may hold up the login of a new user. Each dark proxy that is dialled costs 1.5 s.

@@ -10,7 +10,6 @@ use homing_kit::standalone::line::Line;
 use homing_kit::standalone::{Site, wait_until};
 
 const PORT: u16 = 9090;
-const ROUNDS: usize = 4;
 
 /// A member of a ring of this many.
 pub fn site(network: &Network, host: u8, members: u8) -> Site {
@@ -54,7 +53,8 @@ fn each_of_three_leaves_and_comes_back_while_logins_go_on() {
         let first = plan(Target::Login(doors[0].clone()), lifetime);
         Logins::begin(Plan { targets, ..first })
     });
-    for _ in 0..ROUNDS {
+    let rounds = std::env::var_os("HOMING_FULL_SIZE").map_or(2, |_| 4);
+    for _ in 0..rounds {
         for at in 0..ring.len() {
             logins.iter().for_each(Logins::go_on);
             ring[at].0.upgrade();
