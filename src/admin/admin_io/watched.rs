@@ -98,7 +98,8 @@ fn none_usable(
         defective(
             CertificateUse::Mail,
             "ssl_server_cert_file".to_owned(),
-            "no file is usable, so clients get a self-signed certificate".to_owned(),
+            "no file is usable, so clients get a self-signed certificate; the log says why"
+                .to_owned(),
         )
     })
 }

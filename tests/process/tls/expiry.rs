@@ -269,21 +269,6 @@ fn overdue_certificates_of_many_customers_are_a_risk() {
 }
 
 #[test]
-fn a_proxy_without_any_usable_certificate_is_an_outage() {
-    let folder = tempfile::tempdir().unwrap();
-    // The start checks up to 256 files, and would fail with those.
-    for number in 0..300 {
-        fs::write(folder.path().join(format!("{number}.pem")), "").unwrap();
-    }
-    let pattern = format!("{:?}", folder.path().join("*.pem"));
-    let stage = Stage::start(|site| lone(site).set("ssl_server_cert_file", &pattern));
-    wait_for_verdict(&stage, 2, "clients get a self-signed certificate");
-    let (certificate, key) = Authority::new().give(LOCALHOST);
-    fs::write(folder.path().join("0.pem"), certificate + &key).unwrap();
-    wait_for_verdict(&stage, 0, "");
-}
-
-#[test]
 fn a_dead_auth_server_or_relay_shows_without_a_login() {
     // Nothing listens at port 1144 of the stage's own address.
     let own = |site: &Site, port: &str| {

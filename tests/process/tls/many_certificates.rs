@@ -3,9 +3,11 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use rustls::ClientConnection;
 use tempfile::TempDir;
 
 use crate::process::rig::stage::{http, lone, lone_site, open_to_all, order};
@@ -14,6 +16,7 @@ use homing_kit::networks::Network;
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::line::Line;
 use homing_kit::standalone::wait_until;
+use homing_kit::tls_client::trusting;
 
 /// More certificates than stay loaded.
 const FILLERS: usize = 260;
@@ -177,4 +180,34 @@ fn renewals_are_served_and_a_bad_one_leaves_the_good_key_that_was_never_loaded()
     wait_until(warning, || {
         order(&line.site, &["status"]).1.contains(warning)
     });
+}
+
+#[test]
+fn the_loss_of_the_last_usable_certificate_is_an_outage() {
+    let hoster = Hoster::new();
+    for pattern in ["first", "second"] {
+        for folder in fs::read_dir(hoster.folder.path().join(pattern)).unwrap() {
+            fs::write(folder.unwrap().path().join("fullchain.pem"), "").unwrap();
+        }
+    }
+    hoster.issue("last.example");
+    hoster.damage_key("last.example");
+    let line = hoster.start();
+
+    // The ClientHello makes the proxy load the key.
+    let name = "last.example".try_into().unwrap();
+    let mut tls = ClientConnection::new(Arc::new(trusting()), name).unwrap();
+    let mut hello = Vec::new();
+    tls.write_tls(&mut hello).unwrap();
+    let (mut client, _) = Client::connect(hoster.port(1143));
+    assert!(client.ask("a STARTTLS").starts_with("a OK"));
+    client.send_raw(&hello);
+
+    let verdict = || order(&line.site, &["status", "--check"]).1;
+    wait_until("the outage", || {
+        let said = verdict();
+        said.starts_with("No: ") && said.contains("clients get a self-signed certificate")
+    });
+    hoster.issue("last.example");
+    wait_until("the repair", || !verdict().contains("certificate"));
 }
