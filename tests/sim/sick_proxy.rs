@@ -221,9 +221,7 @@ fn crash_loop_seeds() {
 /// In these seeds the restarts lose or spoil several roll calls in a row.
 #[test]
 fn lost_roll_calls_do_not_prolong_a_move() {
-    let seeds = [514, 592, 1334];
-    for index in crate::sample(seeds.len() as u64) {
-        let seed = seeds[index as usize];
+    for seed in [514, 592, 1334] {
         assert_eq!(run(seed, false).violation, None, "seed {seed}");
     }
 }
