@@ -2,6 +2,8 @@
 """dist/manual.py DIRECTORY: builds the manual as a site that can be searched without a network, and checks its links.
 
 docs/README.md has the contents. The pages keep their places, so the same links work in the repository and in the site.
+The developers' pages, which ARCHITECTURE.md lists, are folded below one entry and left out of the search.
+Each row of docs/moved.md becomes a redirect.
 If PATH has no mdbook, it is installed below the target directory: by micromamba if there is one, and else by cargo.
 """
 
@@ -17,6 +19,8 @@ from html.parser import HTMLParser
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 CONTENTS = "docs/README.md"
+ARCHITECTURE = "ARCHITECTURE.md"
+MOVED = "docs/moved.md"
 PICTURES = "docs/images"
 MDBOOK_VERSION = "0.5.2"
 # Without the default preprocessors a README.md keeps its name, and so do the links to it.
@@ -29,9 +33,11 @@ use-default-preprocessors = false
 no-section-label = true
 smart-punctuation = false
 print.enable = false
+fold.enable = true
 search.use-boolean-and = true
 """
 ENTRY = re.compile(r"( *)- \[(.+?)\]\((.+?)\)")
+MOVED_ROW = re.compile(r"^\| `(.+?)\.md` \| \[.+?\]\((.+?)\.md\)", re.MULTILINE)
 
 
 def mdbook() -> str:
@@ -52,6 +58,21 @@ def mdbook() -> str:
     return str(program)
 
 
+def developer_pages() -> dict[str, str]:
+    """The paths and titles that ARCHITECTURE.md lists before its first section."""
+    beginning = (ROOT / ARCHITECTURE).read_text(encoding="utf-8").partition("\n## ")[0]
+    return {link: title for _, title, link in ENTRY.findall(beginning)}
+
+
+def book_settings() -> str:
+    """mdBook's book.toml."""
+    lines = [f'search.chapter."{page}".enable = false' for page in (ARCHITECTURE, *developer_pages())]
+    for old, link in MOVED_ROW.findall((ROOT / MOVED).read_text(encoding="utf-8")):
+        new = os.path.relpath(f"docs/{link}", os.path.dirname(old))
+        lines.append(f'redirect."/{old}.html" = "{new}.html"')
+    return BOOK + "\n".join(lines) + "\n"
+
+
 def summary(contents: str) -> tuple[str, list[str]]:
     """mdBook's SUMMARY.md, and the paths of all pages."""
     lines, pages = [f"[Contents]({CONTENTS})", ""], [CONTENTS]
@@ -62,7 +83,9 @@ def summary(contents: str) -> tuple[str, list[str]]:
             indent, title, link = entry.groups()
             pages.append(os.path.normpath(f"docs/{link}"))
             lines.append(f"{indent}- [{title}]({pages[-1]})")
-    return "\n".join(lines) + "\n", pages
+    lines += ["", "---", "", f"- [For developers]({ARCHITECTURE})"]
+    lines += [f"  - [{title}]({page})" for page, title in developer_pages().items()]
+    return "\n".join(lines) + "\n", [*pages, ARCHITECTURE, *developer_pages()]
 
 
 def without_source_links(page: str, pages: list[str]) -> str:
@@ -119,7 +142,7 @@ def build(site: pathlib.Path) -> None:
             (source / page).write_text(without_source_links(page, pages), encoding="utf-8")
         shutil.copytree(ROOT / PICTURES, source / PICTURES)
         (source / "SUMMARY.md").write_text(text, encoding="utf-8")
-        pathlib.Path(book, "book.toml").write_text(BOOK, encoding="utf-8")
+        pathlib.Path(book, "book.toml").write_text(book_settings(), encoding="utf-8")
         subprocess.run([mdbook(), "build", book, "--dest-dir", site], stdout=sys.stderr, check=True)
     # mdBook copies the first page there, with links that are relative to its other place.
     start = CONTENTS.removesuffix(".md") + ".html"

@@ -16,7 +16,7 @@
 //! | `in_force` | a configuration as rows, for operators |
 //! | [`import`] | a Dovecot 2.3 configuration to a configuration file |
 //!
-//! The grammar is in docs/protocol/configuration.md. Only [`network`] asks the system anything
+//! The grammar is in docs/reference/configuration.md. Only [`network`] asks the system anything
 //! (names, own addresses), and a caller can put something else in its place.
 
 mod config;

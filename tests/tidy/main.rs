@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 mod comments;
 mod layers;
+mod links;
 mod manual;
 mod older_names;
 mod words;

@@ -1,31 +1,43 @@
 //! The shape of the manual: its size, its contents, how pages begin, and whom they speak of.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::fs;
 use std::path::Path;
 
 use homing_kit::manual::{self, blocks};
 
+use super::links::MOVED;
 use super::{files, say};
 
 const CONTENTS: &str = "docs/README.md";
 /// The parts that an administrator reads from end to end, in an evening.
-const SHORT_PARTS: [&str; 5] = [
+const EVENING_PARTS: [&str; 3] = ["docs/start/", "docs/operate/", "tuning.md"];
+const EVENING_WORDS: usize = 14_000;
+/// The parts in which a topic has one page.
+const TOPICS: [&str; 5] = [
     "docs/start/",
-    "docs/guides/",
     "docs/operate/",
+    "docs/guides/",
     "docs/migrate/",
-    "tuning.md",
+    "docs/stacks/",
 ];
-const EVENING_WORDS: usize = 20_000;
-/// Pages about the director mode, the wire and the source.
-const APPENDIX: [&str; 3] = ["docs/appendix/", "docs/protocol/", "docs/testing.md"];
+/// A longer page has a second topic in it, or repeats the reference.
+const TOPIC_WORDS: usize = 2_200;
+/// Pages that nobody reads from end to end.
+const REFERENCE: [&str; 3] = ["docs/reference/", CONTENTS, MOVED];
+/// Pages about Homing as Dovecot's director.
+const DIRECTOR_MODE: &str = "docs/appendix/";
+/// Pages about the wire and the source.
+const FOR_DEVELOPERS: [&str; 2] = ["docs/protocol/", "docs/testing.md"];
+/// A shorter block is quicker to read than a link to it.
+const REPEATED_LINES: usize = 3;
 
 fn is_in(parts: &[&str], page: &str) -> bool {
     parts.iter().any(|part| page.starts_with(part))
 }
 
-/// The words of a page in lower case, without blocks, code and the targets of links.
+/// The words of a page in lower case, without blocks, code, the targets of links and the wire's `DIRECTOR`.
 fn prose(page: &str) -> String {
     let text = manual::read(page);
     let sentences: String = text.split("```").step_by(2).collect();
@@ -36,41 +48,119 @@ fn prose(page: &str) -> String {
     let words = [first].into_iter().chain(rest);
     Vec::from_iter(words.flat_map(str::split_whitespace))
         .join(" ")
+        .replace("DIRECTOR", "")
         .to_lowercase()
 }
 
 #[test]
-fn the_first_four_parts_take_an_evening_and_the_readme_is_short() {
+fn start_and_operate_take_an_evening_and_the_readme_is_short() {
     let mut pages = manual::pages();
-    pages.retain(|page| is_in(&SHORT_PARTS, page));
+    pages.retain(|page| is_in(&EVENING_PARTS, page));
     let words = |page: &String| manual::read(page).split_whitespace().count();
     let all: usize = pages.iter().map(words).sum();
-    assert!(pages.len() > 20 && all <= EVENING_WORDS, "{all} words");
+    assert!(pages.len() > 8 && all <= EVENING_WORDS, "{all} words");
     // The demo's test holds its output to one screen.
     let demo = manual::block("README.md", "text", "All checks passed.");
     let readme = manual::read("README.md").replace(&demo, "");
     assert!(readme.lines().count() <= 130);
 }
 
-/// The site has only the pages of the contents.
 #[test]
-fn the_contents_list_every_page() {
+fn a_page_is_a_short_topic_or_a_reference() {
+    let mut faults = Vec::new();
+    for page in manual::pages() {
+        let is_exempt = is_in(&REFERENCE, &page)
+            || is_in(&FOR_DEVELOPERS, &page)
+            || page.starts_with(DIRECTOR_MODE);
+        if is_exempt || !page.starts_with("docs/") {
+            continue;
+        }
+        let words = manual::read(&page).split_whitespace().count();
+        if !is_in(&TOPICS, &page) {
+            faults.push(format!(
+                "{page} is in no part: details belong on their topic's page"
+            ));
+        } else if words > TOPIC_WORDS {
+            faults.push(format!("{page} has {words} words"));
+        }
+    }
+    say(&faults);
+}
+
+#[test]
+fn no_block_stands_twice() {
+    let (mut seen, mut faults) = (BTreeMap::new(), Vec::new());
+    for page in manual::pages() {
+        // The README repeats the first steps.
+        if page == "README.md" {
+            continue;
+        }
+        let text = manual::read(&page);
+        for (_, block) in blocks(&text) {
+            let mut lines = Vec::from_iter(block.lines().map(str::trim));
+            lines.retain(|line| !line.is_empty() && !line.starts_with('#'));
+            if lines.len() >= REPEATED_LINES
+                && let Some(first) = seen.insert(lines.join("\n"), page.clone())
+            {
+                faults.push(format!("{page} repeats a block of {first}: {}", lines[0]));
+            }
+        }
+    }
+    say(&faults);
+}
+
+/// The site has only the pages of these two lists.
+#[test]
+fn the_contents_list_the_operators_pages_and_the_architecture_the_others() {
     let contents = manual::read(CONTENTS);
-    let mut missing = manual::pages();
-    missing.retain(|page| page != CONTENTS && page != "README.md");
-    missing.retain(|page| {
+    let architecture = manual::read("ARCHITECTURE.md");
+    let beginning = architecture.split("\n## ").next().unwrap_or_default();
+    let mut misplaced = manual::pages();
+    misplaced.retain(|page| page != CONTENTS && page != "README.md");
+    misplaced.retain(|page| {
         let outside = format!("../{page}");
         let link = page.strip_prefix("docs/").unwrap_or(&outside);
-        !contents.contains(&format!("]({link})"))
+        let is_in_contents = contents.contains(&format!("]({link})"));
+        if is_in(&FOR_DEVELOPERS, page) {
+            is_in_contents || !beginning.contains(&format!("]({page})"))
+        } else {
+            !is_in_contents
+        }
     });
-    say(&missing);
+    say(&misplaced);
+}
+
+/// Names of the wire stand in backquotes.
+#[test]
+fn developers_pages_have_the_words_of_the_glossary() {
+    let terms = [
+        ("takeover", "upgrade"),
+        ("vhosts", "weight"),
+        ("a host is", "backend"),
+        ("unknown host", "backend"),
+        ("named members", "named proxies"),
+        ("mail program", "client"),
+    ];
+    let mut pages = manual::pages();
+    pages.retain(|page| is_in(&FOR_DEVELOPERS, page));
+    pages.extend(["ARCHITECTURE.md", "CONTRIBUTING.md"].map(str::to_owned));
+    let mut faults = Vec::new();
+    for page in pages {
+        let text = prose(&page);
+        let found = terms.iter().filter(|(word, _)| text.contains(*word));
+        faults.extend(found.map(|(word, term)| format!("{page}: \"{word}\": write \"{term}\"")));
+    }
+    say(&faults);
 }
 
 #[test]
 fn each_page_begins_with_its_purpose_and_an_example() {
     let mut faults = Vec::new();
     for page in manual::pages() {
-        if !page.starts_with("docs/") && page != "tuning.md" || is_in(&APPENDIX[1..], &page) {
+        if !page.starts_with("docs/") && page != "tuning.md"
+            || is_in(&FOR_DEVELOPERS, &page)
+            || page == MOVED
+        {
             continue;
         }
         let text = manual::read(&page);
@@ -92,7 +182,7 @@ fn each_page_begins_with_its_purpose_and_an_example() {
 fn a_member_of_the_ring_is_a_proxy() {
     let mut faults = Vec::new();
     for page in manual::pages() {
-        if is_in(&APPENDIX, &page) {
+        if page.starts_with(DIRECTOR_MODE) {
             continue;
         }
         let text = prose(&page);

@@ -1,4 +1,4 @@
-//! Host names of `director_mail_servers`, whose addresses may change (docs/protocol/configuration.md, host
+//! Host names of `director_mail_servers`, whose addresses may change (docs/reference/configuration.md, host
 //! names).
 //!
 //! Pure: what resolutions gave and what the list of backends shows go in, requests for the ring and lines for the log

@@ -1,4 +1,4 @@
-//! Flush scripts (docs/protocol/kicks.md, flush scripts), each on a thread of its own: a script may do
+//! Flush scripts (docs/reference/flush-scripts.md), each on a thread of its own: a script may do
 //! what it likes, and looking up a name or connecting to a socket may take a while.
 
 use std::collections::{BTreeMap, VecDeque};

@@ -1,4 +1,4 @@
-//! Which sessions there are: at the start (docs/protocol/kicks.md, sessions that outlive the director),
+//! Which sessions there are: at the start (docs/protocol/kicks.md, sessions that outlive Homing),
 //! and for anyone who wants to know.
 //!
 //! Sessions at Dovecot's login processes outlive a restart of the proxy. Before its first lookup it takes in the users

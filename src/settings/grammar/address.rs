@@ -1,5 +1,5 @@
 //! IP addresses as Dovecot reads them: a plain number is an IPv4 address, `10.1` is 10.0.0.1, IPv6
-//! stands with or without brackets (docs/protocol/configuration.md, addresses).
+//! stands with or without brackets (docs/reference/configuration.md, addresses).
 
 use std::net::{IpAddr, Ipv4Addr};
 

@@ -1,5 +1,5 @@
 //! Values of single settings: text to value, with Dovecot's grammar and error texts
-//! (docs/protocol/configuration.md, values).
+//! (docs/reference/configuration.md, values).
 
 use std::path::Path;
 

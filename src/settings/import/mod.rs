@@ -1,5 +1,5 @@
 //! From a configuration of Dovecot, with a director or with login processes, to a configuration file
-//! (docs/protocol/configuration.md, import).
+//! (docs/reference/import.md).
 //!
 //! | module | what it is about |
 //! |---|---|

@@ -50,6 +50,7 @@ const INTRODUCTION: &str = r#"# Settings
 This page lists all settings of `/etc/homing/homing.toml`. The file is TOML, so settings stand before the first table:
 
 ```toml
+# /etc/homing/homing.toml
 backends = "10.2.0.11-10.2.0.30"
 mail_backend_wait = "50 s"
 

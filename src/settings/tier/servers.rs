@@ -1,5 +1,5 @@
 //! The two server lists: `director_servers` and `director_mail_servers`
-//! (docs/protocol/configuration.md, server lists).
+//! (docs/reference/configuration.md, server lists).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

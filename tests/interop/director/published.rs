@@ -178,7 +178,7 @@ fn expect_end(client: &mut Client) {
     assert_eq!(client.ask(&order)["ok"], true);
 }
 
-/// The proxy's master starts Homing, by the block of docs/protocol/dovecot-service.md. Returns the admin socket.
+/// The proxy's master starts Homing, by the block of docs/appendix/dovecot-service.md. Returns the admin socket.
 fn become_a_service(tier: &mut DirectorTier) -> PathBuf {
     tier.director.stop();
     tier.proxy.stop();
@@ -190,7 +190,7 @@ fn become_a_service(tier: &mut DirectorTier) -> PathBuf {
     let backends = [0, 1, 2].map(|number| tier.backend(number));
     let text = format!("director_mail_servers = \"{}\"\n", backends.join(" "));
     fs::write(&settings, text).expect("settings");
-    let block = dovecot_block("docs/protocol/dovecot-service.md", version, "homing");
+    let block = dovecot_block("docs/appendix/dovecot-service.md", version, "homing");
     let block = here(&block, &tier.proxy, &settings, tier.site.address(31));
     // The published file of 2.3 has switched this socket of Dovecot's own director off.
     let admin = "service director {\n  unix_listener director-admin {\n    mode = 0600\n  }\n}\n";

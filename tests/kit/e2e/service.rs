@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use super::director::DirectorKind;
 use super::dovecot::Version;
 
-/// The block for the end of a proxy's configuration, as docs/protocol/dovecot-service.md tells an
+/// The block for the end of a proxy's configuration, as docs/appendix/dovecot-service.md tells an
 /// operator to write it. `homing`: path of the program, as Dovecot sees it.
 pub fn block(
     kind: DirectorKind,

@@ -1,4 +1,4 @@
-//! What the other proxies say of a backend (docs/protocol/ring.md, hosts).
+//! What the other proxies say of a backend (docs/protocol/ring.md, backends).
 //!
 //! Called by the machine of the ring; without a ring nobody says anything.
 

@@ -1,5 +1,5 @@
-//! Operators' changes of one backend (docs/protocol/ring.md, hosts). The checks come in the order in which Dovecot makes
-//! them (docs/protocol/admin.md, commands).
+//! Operators' changes of one backend (docs/protocol/ring.md, backends). The checks come in the order in which Dovecot
+//! makes them (docs/protocol/admin.md, commands).
 
 use crate::backends::{BackendError, NewBackend};
 use crate::ring::driver::{Asker, Change, CommandError, Event};

@@ -1,4 +1,4 @@
-//! Backends: lines of other proxies about them (docs/protocol/ring.md, hosts).
+//! Backends: lines of other proxies about them (docs/protocol/ring.md, backends).
 //!
 //! | module | what it is about |
 //! |---|---|
