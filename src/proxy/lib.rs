@@ -1,4 +1,4 @@
-//! The mail proxy: clients connect here, and are logged in to their backend (docs/rules/logins.md).
+//! The mail proxy: clients connect here, and are logged in to their backend (docs/guides/authentication.md).
 //! [`homing_mail`] has the dialogues.
 //!
 //! Each module uses only those above it in this table. `tests/tidy/layers.rs` checks that.

@@ -3,6 +3,14 @@
 //! A backend that rejects a command may run its literal as commands, and Cyrus's ManageSieve also runs the rest of a
 //! rejected line. So before a backend that may know UNAUTHENTICATE, a second pass ignores the framing. It checks the
 //! command name and the end of every line, in literals too.
+//!
+//! In IMAP that pass rejects a line whose second word is UNAUTHENTICATE, or whose last words are UNAUTHENTICATE or
+//! COMPRESS DEFLATE. Only spaces and control characters separate words. In ManageSieve it rejects a line that begins
+//! with a forbidden command, or ends with UNAUTHENTICATE, also as the end of a longer word.
+//!
+//! An IMAP backend that lists its capabilities without UNAUTHENTICATE rejects that command itself, so the checks may
+//! end at COMPRESS or the first synchronizing literal. ID passes, because Dovecot takes a client's address from it only
+//! before the login.
 
 use serde::{Deserialize, Serialize};
 

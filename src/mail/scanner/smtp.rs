@@ -5,6 +5,12 @@
 //!
 //! That is no way out for BDAT: a chunk may end within a line, and a command starts there. So a BDAT is either sure to be
 //! read as the scanner reads it, or it ends the session.
+//!
+//! Doubt comes from text before the 354, a dot between bare line ends, or spaces before a command. The doubt ends with
+//! CR LF, a dot and CR LF, or with the backend's next positive reply. If the backend has read such a dot as text, a
+//! rejected DATA brings the doubt back until it accepts another one.
+//!
+//! After HELO a BDAT passes only to a backend that greets as Dovecot, or that has accepted a later EHLO.
 
 use memchr::{memchr, memchr2};
 use serde::{Deserialize, Serialize};

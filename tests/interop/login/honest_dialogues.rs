@@ -99,7 +99,7 @@ fn message_by_bdat() -> impl Strategy<Value = Vec<Turn>> {
 
 fn submission_step(version: Version) -> impl Strategy<Value = Vec<Turn>> {
     let mut commands = vec!["NOOP\r\n", "rset\n", "EHLO pc\r\n", "HELO pc\r\n", "\r\n"];
-    // Behind a dot that 2.4 has read as text, the proxy cannot tell which reply rejects a DATA (docs/rules/logins.md).
+    // Behind a dot that 2.4 has read as text, the proxy cannot tell which reply rejects a DATA.
     commands.extend(matches!(version, Version::V23).then_some("DATA\r\n"));
     prop_oneof![
         message_by_data(version),

@@ -130,12 +130,13 @@ fn a_device_with_tls_1_0_and_cbc_sends_mail_through_haproxy() {
         relay.address.port()
     );
     let _backend = OLD.start(&site, &submission);
-    let homing = machine::start_homing(&[BACKEND, &block("docs/guides/tls.md", "toml", "10587")]);
+    let homing =
+        machine::start_homing(&[BACKEND, &block("docs/guides/ciphers.md", "toml", "10587")]);
     let (certificate, key) = Authority::new().give(PUBLIC.into());
     machine::install("/etc/haproxy/mail.pem", &(certificate + &key));
     let _haproxy = start_haproxy(
         &site,
-        &block("docs/guides/tls.md", "haproxy", "10465"),
+        &block("docs/guides/ciphers.md", "haproxy", "10465"),
         10465,
     );
 

@@ -1,4 +1,4 @@
-//! The backends of docs/start/production.md get a new certificate, by the steps of docs/guides/tls.md.
+//! The backends of docs/start/production.md get a new certificate, by the steps of docs/guides/backend-tls.md.
 
 use std::fs;
 use std::path::Path;
@@ -81,15 +81,15 @@ fn logins_work_after_each_step_of_a_renewal() {
     };
     wait_for_days_left(&homing, 1);
 
-    step(&block("docs/guides/tls.md", "bash", "openssl req"));
-    step(&block("docs/guides/tls.md", "bash", "new.pem >> "));
-    let at_backends = block("docs/guides/tls.md", "bash", "doveadm reload");
+    step(&block("docs/guides/backend-tls.md", "bash", "openssl req"));
+    step(&block("docs/guides/backend-tls.md", "bash", "new.pem >> "));
+    let at_backends = block("docs/guides/backend-tls.md", "bash", "doveadm reload");
     let (copies, reload) = at_backends.split_once("doveadm ").expect("a reload");
     run(copies);
     doveadm(&dovecot, reload);
     wait_for_days_left(&homing, 364);
     step("true");
-    step(&block("docs/guides/tls.md", "bash", "new.pem > "));
+    step(&block("docs/guides/backend-tls.md", "bash", "new.pem > "));
     assert!(!homing.log().contains("the TLS check"), "{}", homing.log());
     assert!(
         !dovecot.log_text().contains("Error"),
