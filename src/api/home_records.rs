@@ -1,4 +1,4 @@
-//! Requests about the homes that Homing has changed (docs/rules/homes.md, home records).
+//! Requests about the homes that Homing has changed (docs/guides/home-records.md).
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Suspensions, and what each proxy says about the homes of some users (docs/rules/homes.md).
+//! Suspensions, and what each proxy says about the homes of some users (docs/guides/home-records.md).
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! What the ring knows of the user maps of its proxies (docs/rules/homes.md).
+//! What the ring knows of the user maps of its proxies (docs/guides/local-disks.md, while maps differ).
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Tags with a standby: which of their backends serve (docs/rules/pairs.md).
+//! Tags with a standby: which of their backends serve (docs/guides/pairs.md).
 //!
 //! The settings name the standby. The record of a failover names it again, and counts more. So neither a reload nor a
 //! proxy with other settings gives users back to a primary.

@@ -1,4 +1,4 @@
-//! Which side of a pair its storage is promoted at, as the record of the tag says (docs/rules/pairs.md, DRBD and ZFS).
+//! Which side of a pair its storage is promoted at, as the record of the tag says (docs/guides/pairs.md, DRBD and ZFS).
 //!
 //! Without a record the primary is promoted. A tag with a `promote_command` lets nobody in while the record does not
 //! fit the side that is to serve. So no order of the two records, and no lost one, opens it too early.

@@ -414,7 +414,7 @@ declare_settings! {
 
     /// The home of each user, which is a tag: a file with lines of a mailbox, @domain or * and a tag, or a server of
     /// Postfix's socketmap protocol. A tag from an auth service comes first. The file is read again at every reload.
-    /// Empty: users have no fixed home. See docs/rules/user-map.md.
+    /// Empty: users have no fixed home. See docs/guides/local-disks.md.
     user_map: Option<UserMapSource> = "" by resolve, Live, accepting(user_map::ACCEPTED);
 
     /// While the socketmap of user_map fails, a user's last response is used if it is younger than this. 0: logins and

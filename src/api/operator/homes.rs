@@ -1,4 +1,4 @@
-//! Changes of home records, which all proxies confirm (docs/rules/homes.md, home records).
+//! Changes of home records, which all proxies confirm (docs/guides/home-records.md).
 
 use std::num::NonZeroU32;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! `user_map` at a running proxy (docs/rules/user-map.md). Its formats are in [`homing_mail::user_map`].
+//! `user_map` at a running proxy (docs/guides/local-disks.md). Its formats are in [`homing_mail::user_map`].
 //!
 //! | module | what it does |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! The homes that Homing has changed (docs/rules/homes.md, home records). Every proxy keeps all of them.
+//! The homes that Homing has changed (docs/guides/home-records.md). Every proxy keeps all of them.
 //!
 //! Each name has one state, and the later stamp wins. A removed record leaves its name and stamp behind, so that no
 //! outdated file brings it back.

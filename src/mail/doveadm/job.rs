@@ -1,4 +1,8 @@
 //! One command, from its line to its status.
+//!
+//! The user enters the user table before the backend gets the command, so that a rebalance or a drain waits for it. An
+//! unknown name must get no entry, so a new name is first checked by `mailbox path`, or by the passdb of Dovecot's
+//! auth. A running command has no time limit: TCP keepalive finds a backend that is gone.
 
 use std::fmt::Display;
 use std::sync::Arc;

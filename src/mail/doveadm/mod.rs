@@ -1,4 +1,4 @@
-//! The proxy for `doveadm -S` and dsync: each command runs on its user's backend (docs/rules/doveadm.md).
+//! The proxy for `doveadm -S` and dsync: each command runs on its user's backend (docs/guides/doveadm.md).
 //!
 //! Homing says minor version 2 to both sides, which every Dovecot from 2.3 on speaks. Each command gets a connection of
 //! its own to a backend. That drops what real servers send behind a status, and data that they have not read.

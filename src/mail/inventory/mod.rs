@@ -1,4 +1,4 @@
-//! What a user has at a backend, and how a copy differs from it (docs/rules/migration.md).
+//! What a user has at a backend, and how a copy differs from it (docs/migrate/verification.md).
 //!
 //! An inventory comes from doveadm, or from the protocols of clients. A mirror deletes what the source lacks, so no
 //! answer is taken on trust: there must be an INBOX, and the list of messages must fit the list of folders.

@@ -1,4 +1,7 @@
 //! The arguments of MAIL, RCPT and BDAT. What passes here has no control character, so it can begin no line elsewhere.
+//!
+//! Addresses and ORCPT have no length limit of their own, so the backend decides. Dovecot accepts 4096 bytes of
+//! arguments. A malformed sender passes too, if it has no unquoted space.
 
 use crate::submission::front::plain;
 use crate::text::{is_one_of, split_word, strip_prefix_ignore_case};

@@ -1,4 +1,4 @@
-//! The operator's map from users to their homes, which are tags (docs/rules/user-map.md).
+//! The operator's map from users to their homes, which are tags (docs/guides/local-disks.md).
 //!
 //! | module | what it is about |
 //! |---|---|

@@ -1,4 +1,7 @@
 //! Reads a map file in pieces of any size, so that the file is never in memory.
+//!
+//! Parsing takes four bytes for each line, in addition to the table. A UTF-16 file is the exception to reading in
+//! pieces: it is converted as a whole, which takes twice its size.
 
 use std::collections::BTreeMap;
 use std::mem::take;

@@ -1,4 +1,16 @@
 //! How a client's deliveries take connections from the thread's cache, replace dead ones, and give them back.
+//!
+//! A connection is kept only if its message was saved for all recipients. It begins no transaction after 10 s, so that
+//! other proxies get their turn at Dovecot's `process_limit`. No move waits for an idle one, since Dovecot has no
+//! mailbox open between transactions. A reused one that is silent for its first 2 s counts as dead.
+//!
+//! Idle connections count for `lmtp_backend_max_connections`, and are closed when a delivery on any thread needs their
+//! room or has waited 250 ms for a greeting. They also end at a reload, an upgrade, a drain of the proxy and an expired
+//! lease, and when their backend's state, address or TLS settings change.
+//!
+//! No connection is kept to a backend that is down, has the weight 0, is failing over, has rejected STARTTLS, lacks
+//! PIPELINING, offers XCLIENT only once, or speaks SMTP. None is kept for a client whose backend settings a reload has
+//! replaced, or whose name in LHLO is neither a host name nor an IPv4 literal.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
 //! The gate before placement: which tag is a user's home, and whether a session may begin there now
-//! (docs/rules/homes.md).
+//! (docs/guides/local-disks.md).
 //!
 //! | module | what it does |
 //! |---|---|

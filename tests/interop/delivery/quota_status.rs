@@ -9,10 +9,10 @@ use crate::interop::rig::mixed_backends::{MixedBackends, OTHERS, RESIDENTS};
 use crate::interop::rig::plain_client::PlainClient;
 use homing_kit::e2e::PostfixInstance;
 
-/// What docs/guides/delivery.md shows, with this tier's listener.
+/// What docs/guides/quota.md shows, with this tier's listener.
 fn published_restrictions(tier: &MixedBackends) -> String {
     let block = block(
-        "docs/guides/delivery.md",
+        "docs/guides/quota.md",
         "postfix-quota",
         "check_policy_service",
     );

@@ -117,6 +117,7 @@ struct Mta {
 /// What docs/guides/delivery.md shows, with this site's proxies and domains.
 fn postfix_settings(site: &Site) -> String {
     let published = block("docs/guides/delivery.md", "postfix", "virtual_transport")
+        .replace(", [10.1.0.4]:24", "")
         .replace("[10.1.0.2]:24", &format!("[{}]:1024", site.address(1)))
         .replace("[10.1.0.3]:24", &format!("[{}]:1024", site.address(2)))
         .replace("example.org", "example.org, example.net");

@@ -100,7 +100,7 @@ fn the_export_from_postgresql_works() {
         .unwrap();
     check_export(
         &tier,
-        &block("docs/rules/user-map.md", "bash", "psql"),
+        &block("docs/guides/local-disks.md", "bash", "psql"),
         &environment,
         server,
     );
@@ -136,7 +136,7 @@ fn the_export_from_openldap_works() {
     let mut slapd = program("slapd");
     slapd.args(["-d", "0", "-h", &address, "-f"]).arg(&config);
     let server = Server(slapd.spawn().unwrap());
-    let script = block("docs/rules/user-map.md", "bash", "ldapsearch")
+    let script = block("docs/guides/local-disks.md", "bash", "ldapsearch")
         .replace("ldaps://ldap.example.org", &address);
     check_export(&tier, &script, &[], server);
     assert_eq!(tier.home("ann@y"), Some(NEW));

@@ -24,7 +24,7 @@ fn start_backend(site: &Site, side: usize) -> Dovecot {
     let users = site.path().join(format!("users-{side}"));
     let lines = USERS.map(|user| format!("{user}::65534:65534::{}/{user}.home\n", mail.display()));
     fs::write(&users, lines.concat()).expect("a file");
-    let recipe = block("docs/rules/pairs.md", "dovecot-2.3", "mail_replica")
+    let recipe = block("docs/guides/pairs.md", "dovecot-2.3", "mail_replica")
         .replace("10.2.0.32", &backend_address(site, 1 - side).to_string())
         .replace("SECRET", &site.password)
         .replace("vmail", "nobody");
@@ -123,7 +123,7 @@ fn a_pair_with_the_replicator_fails_over_and_back_and_loses_no_mail() {
         assert_eq!(missing(&tier, 1, replicated), [0; 0]);
 
         backends[0].run();
-        let steps = block("docs/rules/pairs.md", "bash", "doveadm sync");
+        let steps = block("docs/guides/pairs.md", "bash", "doveadm sync");
         let [sync, failback] = Vec::from_iter(
             steps
                 .lines()

@@ -1,4 +1,4 @@
-//! docs/guides/delivery.md with Postfix, and the user maps that send recipients to their backends.
+//! docs/guides/delivery.md with Postfix, and the user map that sends recipients to their backends.
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 
@@ -52,13 +52,13 @@ fn postfix_delivers_to_aliases_keeps_long_lines_and_refuses_mail_over_quota() {
     let map = format!("{ANN} new\nsales@example.org new\n* old\n");
     machine::install("/etc/homing/users", &map);
     let _homing = machine::start_homing(&[
-        &block("docs/rules/user-map.md", "toml", "/etc/homing/users"),
+        &block("docs/guides/local-disks.md", "toml", "/etc/homing/users"),
         &at_first_proxy(&block("docs/guides/delivery.md", "toml", ":24")),
-        &at_first_proxy(&block("docs/guides/delivery.md", "toml", "quota-status")),
+        &at_first_proxy(&block("docs/guides/quota.md", "toml", "quota-status")),
     ]);
     let main_cf = block("docs/guides/delivery.md", "postfix", "virtual_transport")
         + &block(
-            "docs/guides/delivery.md",
+            "docs/guides/quota.md",
             "postfix-quota",
             "check_policy_service",
         )
@@ -88,7 +88,7 @@ fn postfix_delivers_to_aliases_keeps_long_lines_and_refuses_mail_over_quota() {
 }
 
 #[test]
-fn the_user_maps_send_mail_to_each_users_tag() {
+fn the_user_map_sends_mail_to_each_users_tag() {
     if !machine::enter() {
         return;
     }
@@ -96,27 +96,17 @@ fn the_user_maps_send_mail_to_each_users_tag() {
     let site = site_with(&[ANN, BOB]);
     let old = OLD.start(&site, LMTP_SERVICE);
     let new = NEW.start(&site, LMTP_SERVICE);
-    let of_homes = (
-        block("docs/guides/local-disks.md", "toml", "user_map"),
-        block("docs/guides/local-disks.md", "user-map", "ann@"),
-    );
-    let of_user_map = (
-        block("docs/rules/user-map.md", "toml", "/etc/homing/users"),
-        block("docs/rules/user-map.md", "user-map", "ann@"),
-    );
-    let listener = at_first_proxy(&block("docs/guides/delivery.md", "toml", ":24"));
-    for (number, (settings, map)) in [of_homes, of_user_map].into_iter().enumerate() {
-        machine::install("/etc/homing/users", &map);
-        let homing = machine::start_homing(&[&settings, &listener]);
-        let mut client = PlainClient::connect((Ipv4Addr::new(10, 1, 0, 2), 24));
-        client.ask("LHLO mx.example.org\r\n", "250 ");
-        let line = format!("by map {number}");
-        for (backend, user) in [(&new, ANN), (&old, BOB)] {
-            send(&mut client, user, &line);
-            let stored = doveadm(backend, &format!("fetch -u {user} body all"));
-            assert!(stored.contains(&line), "{user}: {stored}");
-        }
-        drop(client);
-        homing.stop();
+    let map = block("docs/guides/local-disks.md", "user-map", "ann@");
+    machine::install("/etc/homing/users", &map);
+    let _homing = machine::start_homing(&[
+        &block("docs/guides/local-disks.md", "toml", "/etc/homing/users"),
+        &at_first_proxy(&block("docs/guides/delivery.md", "toml", ":24")),
+    ]);
+    let mut client = PlainClient::connect((Ipv4Addr::new(10, 1, 0, 2), 24));
+    client.ask("LHLO mx.example.org\r\n", "250 ");
+    for (backend, user) in [(&new, ANN), (&old, BOB)] {
+        send(&mut client, user, "by the map");
+        let stored = doveadm(backend, &format!("fetch -u {user} body all"));
+        assert!(stored.contains("by the map"), "{user}: {stored}");
     }
 }

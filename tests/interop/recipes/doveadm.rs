@@ -22,8 +22,8 @@ const EX_TEMPFAIL: i32 = 75;
 
 type Hosts = Tier<Dovecot>;
 
-/// Starts the proxy and the backends of the manual, at its addresses. The proxy has the manual's settings alone, and
-/// none of the builder's.
+/// Starts the proxy and the backends of the manual, at its addresses. The proxy has the manual's settings and
+/// backends, and none of the builder's.
 fn start_hosts() -> Hosts {
     machine::add_all_addresses(&ADMIN_HOST.to_string());
     let builder = Tier::builder();
@@ -33,7 +33,9 @@ fn start_hosts() -> Hosts {
     builder
         .addresses(|_| PROXY, |number| BACKENDS[number])
         .backends(2, |site, number| [OLD, NEW][number].start(site, ""))
-        .start_with(|_, _| machine::start_homing(&[&settings]))
+        .start_with(|_, _| {
+            machine::start_homing(&["backends = \"10.2.0.11-10.2.0.14\"\n", &settings])
+        })
 }
 
 /// How many backends have this file or directory in their mail directory.
@@ -70,7 +72,7 @@ fn start_admin_host(hosts: &Hosts, version: Version) -> Dovecot {
     fs::write(directory.join("api.key"), key).expect("a file");
     fs::write(directory.join("ca.pem"), authority.pem()).expect("a file");
     let published = dovecot_block("docs/guides/doveadm.md", version, "doveadm_port")
-        + &dovecot_block("docs/rules/doveadm.md", version, "doveadm_api_key");
+        + &dovecot_block("docs/guides/doveadm.md", version, "doveadm_api_key");
     let published = published
         .replace("/etc/dovecot", &directory.display().to_string())
         .replace("= SECRET", &format!("= {}", hosts.site.password))
@@ -130,7 +132,7 @@ fn admin_host_passes_commands_on(version: Version) {
 }
 
 fn api_passes_commands_on(hosts: &Hosts) {
-    let request = block("docs/rules/doveadm.md", "bash", "X-Dovecot-API");
+    let request = block("docs/guides/doveadm.md", "bash", "X-Dovecot-API");
     let directory = hosts.site.path().display();
     let script = |key: &str, request: &str| format!("cd {directory}; KEY={key}; {request}");
 

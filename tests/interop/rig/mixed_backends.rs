@@ -40,7 +40,7 @@ pub fn template(version: Version) -> String {
         Version::V23 => include_str!("mixed-backend-2.3.conf"),
         Version::V24 => include_str!("mixed-backend-2.4.conf"),
     };
-    own.to_owned() + &dovecot_block("docs/guides/delivery.md", version, "quota-status")
+    own.to_owned() + &dovecot_block("docs/guides/quota.md", version, "quota-status")
 }
 
 /// A Dovecot at address `host` of the site that knows all users. Each may store 100 KB.

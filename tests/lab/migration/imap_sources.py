@@ -47,6 +47,7 @@ SCRIPTS = Scripts({"filters": SCRIPT, "spare": b"keep;\r\n"}, active="filters")
 PLACES = {
     "10.1.0.2": PROXY,
     "10.1.0.3": DEAD_PROXY,
+    "10.1.0.4": DEAD_PROXY,
     "10.2.0.11": OLD,
     "10.2.0.21": NEW,
     "/etc/homing": str(SITE),

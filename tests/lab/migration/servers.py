@@ -62,7 +62,7 @@ def _recipes(plan: SitePlan) -> str:
         pulling = block("docs/migrate/imap-server.md", "dovecot-2.4", "pop3_migration")
         lines.append(pulling[pulling.index("dsync_features") :])
     elif (old.prefix, old.separator) != (plan.new.prefix, plan.new.separator):
-        names = block("docs/rules/migration.md", "dovecot-2.4", "protocol doveadm")
+        names = block("docs/migrate/verification.md", "dovecot-2.4", "protocol doveadm")
         separator = f"separator = {old.separator}"
         lines.append(names.replace("INBOX.", old.prefix).replace("separator = .", separator))
         for space in old.namespaces:

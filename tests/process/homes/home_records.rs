@@ -73,7 +73,10 @@ fn a_record_wins_over_the_map_in_every_spelling_until_it_is_removed() {
     );
     assert_eq!(tier.home("ann@xn--bcher-kva.example"), Some(OLD));
 
-    let said = tier.try_recipe(&block("docs/rules/homes.md", "bash", "--forget"), &[]);
+    let said = tier.try_recipe(
+        &block("docs/guides/home-records.md", "bash", "--forget"),
+        &[],
+    );
     assert_eq!(
         said.unwrap(),
         "ann@example.org: tag new, by a home record, which wins over user_map\n"
@@ -100,7 +103,7 @@ fn lost_records_stop_logins_until_a_backup_is_restored() {
     tier.require_records("@x old\n");
     tier.expect(&["user", "home", "ann@x", "new"], 0, "");
     tier.run_recipe(&block(
-        "docs/rules/homes.md",
+        "docs/guides/home-records.md",
         "bash",
         "cp -p /var/lib/homing/state.homes",
     ));
@@ -129,7 +132,7 @@ fn lost_records_stop_logins_until_a_backup_is_restored() {
 
     tier.proxies[0].kill();
     tier.run_recipe(&block(
-        "docs/rules/homes.md",
+        "docs/guides/home-records.md",
         "bash",
         "cp -p /var/backups/state.homes",
     ));
@@ -143,7 +146,11 @@ fn lost_records_stop_logins_until_a_backup_is_restored() {
     assert_eq!(tier.home("cleo@x"), None, "the backup lacks this record");
     restart(&mut tier, |_| {});
     assert_eq!(tier.home("cleo@x"), None);
-    let recipe = block("docs/rules/homes.md", "bash", "homing user home --init");
+    let recipe = block(
+        "docs/guides/home-records.md",
+        "bash",
+        "homing user home --init",
+    );
     tier.run_recipe(&recipe.replace("cleo@example.org", "cleo@x"));
     restart(&mut tier, |_| {});
     assert_eq!(
@@ -248,7 +255,7 @@ fn records_are_exported_into_the_map_and_pruned() {
     }
     tier.expect(&["user", "home", "--prune"], 0, "1 record removed, 2 kept");
 
-    tier.run_recipe(&block("docs/rules/homes.md", "bash", "--export"));
+    tier.run_recipe(&block("docs/guides/home-records.md", "bash", "--export"));
     tier.set_maps(&tier.read("map0"));
     assert!(!tier.read("map0").contains("require"));
     tier.expect(&["user", "home", "--prune"], 0, "2 records removed, 0 kept");

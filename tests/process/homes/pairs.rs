@@ -179,7 +179,7 @@ fn the_promote_command_runs_between_the_old_sessions_and_the_first_new_one() {
     install(
         &pair.tier.site,
         "promote",
-        &block("docs/rules/pairs.md", "bash", "drbdadm"),
+        &block("docs/guides/pairs.md", "bash", "drbdadm"),
     );
     let ssh = "[ -e broken ] && { echo 'Need access to UpToDate data'; exit 17; }\n\
                echo \"$*\" >> commands\n\

@@ -1,4 +1,4 @@
-//! `homing user home`: the homes that Homing has changed (docs/rules/homes.md, home records).
+//! `homing user home`: the homes that Homing has changed (docs/guides/home-records.md).
 
 use std::num::NonZeroU32;
 

@@ -1,4 +1,4 @@
-//! Ends the processes that users have left behind at a backend, through its doveadm port (docs/rules/doveadm.md).
+//! Ends the processes that users have left behind at a backend, through its doveadm port (docs/guides/doveadm.md).
 //!
 //! A process can survive a reset connection, and keeps its mailbox open beside the user's new backend. One thread works
 //! at all backends at once, in rounds. A round is one connection: `who`, then a `kick` for each listed user who must go.

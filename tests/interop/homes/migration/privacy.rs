@@ -95,9 +95,10 @@ fn a_run_without_tls_is_refused_where_logins_need_it_and_both_remedies_work() {
         "toml",
         "doveadm_backend_tls_port",
     );
+    let setting = recipe.lines().last().expect("a line");
     reload(
         &mut tier,
-        &[recipe.trim().split_once(" = ").expect("one setting")],
+        &[setting.split_once(" = ").expect("one setting")],
     );
     tier.expect(
         &format!("user migrate {USER} --to new --json"),

@@ -145,7 +145,7 @@ fn follow_manual(mut own: standalone::Site, proxy: &Member<'_>) -> standalone::S
     .replace("10.2.0.21", &format!("{first}-{last}"))
     .replace("/etc/homing/", &directory)
     .replace("/var/lib/homing/", &directory);
-    for line in recipe.lines() {
+    for line in recipe.lines().filter(|line| !line.starts_with('#')) {
         let (key, value) = line.split_once(" = ").expect("a setting");
         own.change(
             if key == "backends" {

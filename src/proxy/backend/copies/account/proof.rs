@@ -12,7 +12,7 @@ use super::mail_session::{LoginFailure, MailSession};
 use crate::backend::copies::CopyError;
 
 const OWNERS_VIEW: &str = "With Dovecot's ACL plugin a master login must get the owner's rights, by acl_user \
-                           (docs/rules/migration.md#logins-and-imapc)";
+                           (docs/migrate/verification.md#comparing-by-logins)";
 
 impl<'a> Account<'a> {
     pub(super) fn log_in(&self, protocol: Protocol) -> Result<MailSession<'a>, LoginFailure> {

@@ -38,7 +38,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Dovecot 2.3.19 runs out of memory when it translates a nested name.
 const CRASH: &str = "If the separators differ, give the new backend the old one within `protocol doveadm` \
-                     (docs/rules/migration.md#namespaces)";
+                     (docs/migrate/verification.md#namespaces)";
 /// Words in dsync's errors, and the remedy for each.
 const REMEDIES: [(&str, &str); 8] = [
     ("Raw backtrace", CRASH),
@@ -50,7 +50,7 @@ const REMEDIES: [(&str, &str); 8] = [
     (
         "Couldn't find namespace",
         "dsync keeps whole names, and the new backend has no namespace for this one. Give it the old prefix within \
-         `protocol doveadm` (docs/rules/migration.md#namespaces)",
+         `protocol doveadm` (docs/migrate/verification.md#namespaces)",
     ),
     (
         "irtual mailbox",

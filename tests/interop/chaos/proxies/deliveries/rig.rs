@@ -48,7 +48,9 @@ pub fn mta_address(site: &Site, number: usize) -> SocketAddr {
 fn start_mta(tier: &Tier<Dovecot, Line>, number: usize) -> PostfixInstance {
     let [first, second] = [number, 1 - number].map(|it| tier.proxy_ip(it).to_string());
     let lines = block("docs/guides/delivery.md", "postfix", "virtual_transport");
-    let lines = lines.replace("10.1.0.2", &first);
+    let lines = lines
+        .replace(", [10.1.0.4]:24", "")
+        .replace("10.1.0.2", &first);
     // The name stands in its Received header, and so tells which address the later headers must have.
     let own = mta_address(&tier.site, number).ip();
     let identity = format!("lmtp_bind_address = {own}\nmail_name = mta-{own}\n");
