@@ -3,6 +3,7 @@
 //!
 //! Not part of `cargo test --workspace`: `make test-released`. Needs root and what `tests/setup.sh` installs.
 
+mod going_back;
 mod member;
 mod ring;
 mod ring_secret;
