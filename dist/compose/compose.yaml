@@ -1,4 +1,4 @@
-# One Homing before two Dovecots that share their mail. docs/guides/kubernetes.md says how to start it.
+# One Homing before two Dovecots that share their mail. docs/guides/containers.md says how to start it.
 name: mail
 
 x-dovecot: &dovecot

@@ -1,4 +1,4 @@
-//! When a configured backend that the ring lacks has passed its checks (docs/rules/containers.md).
+//! When a configured backend that the ring lacks has passed its checks (docs/guides/containers.md).
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -70,7 +70,7 @@ assert client.select()[0] == \"OK\"'",
 
 /// The HTTP status that a probe of the manual gets at the first proxy.
 fn probe(name: &str) -> String {
-    let probes = block("docs/rules/containers.md", "yaml", "livenessProbe");
+    let probes = block("docs/guides/containers.md", "yaml", "livenessProbe");
     let line = probes.lines().find(|line| line.starts_with(name));
     let field = |key: &str| {
         let (_, rest) = line.expect("a probe").split_once(key).expect(key);

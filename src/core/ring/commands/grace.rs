@@ -1,4 +1,4 @@
-//! The time of a graceful command, and how much patience is left in it (docs/rules/sessions.md, graceful commands).
+//! The time of a graceful command, and how much patience is left in it (docs/operate/sessions.md, graceful commands).
 
 use std::time::Duration;
 
