@@ -1,4 +1,4 @@
-//! What keeps this proxy apart from others of its list, and when the log says so (docs/rules/ring.md, splits).
+//! What keeps this proxy apart from others of its list, and when the log says so (docs/guides/ring.md, splits).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -37,7 +37,7 @@ const PEM_FILES: &str = "absolute paths, each optionally with * wildcards";
 declare_settings! {
     /// All proxies of the ring, this one included. Empty: alone. Without a port an item has the port of the ring
     /// listener. Host names are looked up once. With name: in front of all items, proxies are known by name and may
-    /// change their addresses: see docs/rules/ring.md.
+    /// change their addresses: see docs/guides/named-proxies.md.
     director_servers: Vec<SocketAddr> = "" by resolve, Restart,
         renamed("proxies"),
         accepting("host, host:port, IPv6 or [IPv6]:port; or name:host, name:host:port"),
@@ -49,7 +49,7 @@ declare_settings! {
 
     /// Backends at start; must not be empty. A running ring's own list wins. Host names are looked up again, see
     /// resolve_interval. With name:HOST the name is the backend's identity, and its address may change. srv:NAME adds
-    /// each target of these SRV records in that way. See docs/rules/named-backends.md.
+    /// each target of these SRV records in that way. See docs/guides/named-backends.md.
     director_mail_servers: Vec<ConfiguredBackend> = "" by resolve, RingDecides,
         renamed("backends"),
         accepting("address, first-last, host name, name:HOST or srv:NAME, each optionally with @tag"),
@@ -67,7 +67,7 @@ declare_settings! {
     director_user_expire: u32 = "15 min", Restart, kind(Kind::Time), at_least(10);
 
     /// A proxy serves only under a lease from a majority of the proxies, so that a partition cannot put a user on
-    /// two backends. Needs three proxies, and must be the same on all. See docs/rules/fencing.md.
+    /// two backends. Needs three proxies, and must be the same on all. See docs/guides/fencing.md.
     director_fencing: bool = "no", Restart;
 
     /// The part of the user name that is hashed: %u whole name, %n local part, %d domain; L before the letter
@@ -445,7 +445,7 @@ declare_settings! {
     health_act: bool = "yes", Live;
 
     /// Program that stops a failed backend from writing, for example by switching it off. Its argument is the backend's
-    /// address. It must succeed before health moves the backend's users. See docs/rules/failover.md.
+    /// address. It must succeed before health moves the backend's users. See docs/guides/nfs.md.
     health_fence_command: Option<PathBuf> = "", Live;
 
     /// health_fence_command is killed after this time, and counts as failed.

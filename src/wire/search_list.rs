@@ -1,4 +1,4 @@
-//! The resolver's search domains, and in which of them a short name is found (docs/rules/named-backends.md).
+//! The resolver's search domains, and in which of them a short name is found (docs/guides/named-backends.md).
 //!
 //! The C library tries one domain after the other at each lookup. When a pod's name vanishes, a wildcard in a later
 //! domain answers for it, and its host would get the users' passwords. So a name is searched only until it is found,

@@ -1,4 +1,4 @@
-//! Seeds in which backends fail and health decides (docs/rules/failover.md). The checks read only what logins would:
+//! Seeds in which backends fail and health decides (docs/guides/failover.md). The checks read only what logins would:
 //! the backends and the users of each proxy.
 
 use std::collections::BTreeSet;

@@ -140,7 +140,7 @@ impl World {
             return;
         }
         self.abandon_sessions(n, self.lease_end(n).min(self.now));
-        // The limit in docs/rules/fencing.md: the last proxy with a lease takes all knowledge of the users with it.
+        // The limit in docs/guides/fencing.md: the last proxy with a lease takes all knowledge of the users with it.
         let others = (0..self.options.proxies).filter(|&other| other != n);
         if !others.into_iter().any(|other| self.may_relay(other)) {
             self.leftovers.clear();

@@ -119,7 +119,7 @@ settings: {}
 # Further tables of the configuration file, such as [[health_check]] or [[tag]], as TOML.
 extraConfig: ""
 
-# Stops a failed backend before its users move (docs/rules/failover.md, The fence command).
+# Stops a failed backend before its users move (docs/guides/nfs.md, The fence command).
 fenceCommand:
   # The text of the command, from its #! line on. The programs that it calls must be in the image.
   script: ""

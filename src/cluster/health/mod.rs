@@ -1,5 +1,5 @@
 //! Health of backends: probes, what proxies tell each other of them, and what is ordered then
-//! (docs/rules/failover.md). [`homing_core::health`] decides.
+//! (docs/guides/failover.md). [`homing_core::health`] decides.
 //!
 //! | module | what it does |
 //! |---|---|

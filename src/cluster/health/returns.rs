@@ -1,4 +1,4 @@
-//! Health's `up` waits until doveadm has kicked the backend's former users (docs/rules/failover.md).
+//! Health's `up` waits until doveadm has kicked the backend's former users (docs/guides/failover.md).
 
 use std::collections::BTreeMap;
 

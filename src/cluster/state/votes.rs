@@ -1,5 +1,5 @@
 //! The file with a named proxy's vote, and the proof that the process which wrote it has ended
-//! (docs/rules/fencing.md, named proxies).
+//! (docs/guides/named-proxies.md, with fencing).
 //!
 //! A file may be read while its writer still runs: from a copy, or from a volume that was taken from a lost node. So a
 //! process takes over the vote only if the writer has said that it has ended, or if its lock is free on this kernel.

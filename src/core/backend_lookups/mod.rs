@@ -1,4 +1,4 @@
-//! When named backends and SRV sets are looked up, and what follows from the answers (docs/rules/named-backends.md).
+//! When named backends and SRV sets are looked up, and what follows from the answers (docs/guides/named-backends.md).
 //!
 //! DNS only ever adds a backend. The ring decides about locators, and health about failover.
 

@@ -1,5 +1,5 @@
 //! Health of backends: what this proxy's own probes say, what the other proxies say, and what is ordered
-//! because of it (docs/rules/failover.md).
+//! because of it (docs/guides/failover.md).
 //!
 //! Pure: results of probes, lines of other proxies and the state of the ring go in, commands for the ring and
 //! lines for the log come out. It orders nothing by a way of its own: its commands are those of an operator.

@@ -1,5 +1,5 @@
 //! A backend that serves its sessions and greets no new client, as Dovecot does at its `process_limit`
-//! (docs/rules/failover.md, a full backend).
+//! (docs/guides/health-checks.md, a full backend).
 //!
 //! A failover would end working sessions and fill the next backend. So it stays up, and only loses its weight. Its mark
 //! is then `auto` with the operator's weight, which earlier releases pass on and otherwise ignore. Every other state

@@ -1,7 +1,7 @@
 //! The weights of a slow start, and how a backend gets the operator's back when that is broken off.
 //!
 //! A slow start is a row of weights in the ring, because all proxies must place a new user on the same backend. A mark
-//! that all Homing proxies have keeps the operator's weight meanwhile (docs/rules/failover.md, slow start).
+//! that all Homing proxies have keeps the operator's weight meanwhile (docs/guides/failover.md, slow start).
 
 use super::{Backend, Health, Kind, Mark, View};
 use crate::Mono;

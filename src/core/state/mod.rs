@@ -19,7 +19,7 @@
 //! | `USER` | any | groups: index of the backend among all u16, users u16, then for each user its hash u32 and when it was last refreshed u32, seconds since 1970 |
 //! | `LAST` | 1 | backends u32, users u64 |
 //!
-//! A mark (docs/rules/failover.md) is: kind u8, the operator's weight u32 (2³²−1: not another one), since when u64,
+//! A mark (docs/protocol/health.md) is: kind u8, the operator's weight u32 (2³²−1: not another one), since when u64,
 //! version u64,
 //! and who has set it: family u8, address, port u16. The kinds are 0 auto, 1 held, 2 falling, 3 down, 4 and more rising
 //! at step 0 and more.

@@ -1,4 +1,4 @@
-//! Asks a few sessions whether their backend still completes commands (docs/rules/failover.md, a full backend).
+//! Asks a few sessions whether their backend still completes commands (docs/guides/health-checks.md, a full backend).
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

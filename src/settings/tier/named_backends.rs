@@ -1,4 +1,4 @@
-//! Backends that are known by their DNS names: `name:` and `srv:` (docs/rules/named-backends.md). Nothing is looked up
+//! Backends that are known by their DNS names: `name:` and `srv:` (docs/guides/named-backends.md). Nothing is looked up
 //! here.
 
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Backends by name: `name:` and `srv:` in `director_mail_servers` (docs/rules/named-backends.md).
+//! Backends by name: `name:` and `srv:` in `director_mail_servers` (docs/guides/named-backends.md).
 
 use std::fs;
 use std::net::TcpListener;
@@ -242,7 +242,7 @@ fn a_removal_lasts_until_an_operator_adds_the_backend() {
     follow_manual(
         &world,
         &first,
-        &block("docs/rules/named-backends.md", "bash", "backend remove"),
+        &block("docs/guides/named-backends.md", "bash", "backend remove"),
     );
 
     // A new target shows that the proxies have had an answer since, which still lists the removed one.
@@ -276,7 +276,7 @@ fn a_removal_lasts_until_an_operator_adds_the_backend() {
     follow_manual(
         &world,
         &second,
-        &block("docs/rules/named-backends.md", "bash", "backend add"),
+        &block("docs/guides/named-backends.md", "bash", "backend add"),
     );
     first.wait_backends(&[0, 1, 2, 3, 4, 5]);
     // Without the prefix, the name of a removed backend does not stand for its address.

@@ -1,5 +1,5 @@
-//! Addresses that pass from one backend to another (docs/rules/named-backends.md, a new address). The backends say whom
-//! they serve.
+//! Addresses that pass from one backend to another (docs/guides/named-backends.md, a new address). The backends say
+//! whom they serve.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;

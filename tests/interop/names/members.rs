@@ -344,7 +344,7 @@ fn converse(mut stream: TcpStream, mut link: RingTransport, words: &[u8]) -> Str
 #[test]
 fn a_certificate_admits_only_the_name_that_it_has() {
     let mut tier = Cluster::new(&[1, 2, 3]);
-    let script = block("docs/rules/ring.md", "bash", "proxy certificates");
+    let script = block("docs/guides/named-proxies.md", "bash", "proxy certificates");
     follow_manual(&script, &tier.path(""), Path::new(""));
     follow_manual(
         "homing ring certificates ring name:proxy-9.example.org",
@@ -471,7 +471,7 @@ fn an_added_proxy_is_remembered_over_a_restart_and_an_upgrade_until_it_is_remove
         !refusal.status.success() && said.contains("give name:HOST"),
         "{said}"
     );
-    let script = block("docs/rules/ring.md", "bash", "proxy add");
+    let script = block("docs/guides/named-proxies.md", "bash", "proxy add");
     follow_manual(&script, &tier.path(""), &first.line.site.path("admin"));
     second.wait_log("proxy proxy-4.example.org is at 10.88.0.14");
     let saved = || fs::read_to_string(tier.path("volume-1/state.members")).unwrap();
@@ -498,7 +498,7 @@ fn an_added_proxy_is_remembered_over_a_restart_and_an_upgrade_until_it_is_remove
     let second = tier.start(2, 12);
     wait_for_ring(&[&first, &second, &fourth]);
 
-    let script = block("docs/rules/ring.md", "bash", "proxy remove");
+    let script = block("docs/guides/named-proxies.md", "bash", "proxy remove");
     follow_manual(&script, &tier.path(""), &first.line.site.path("admin"));
     fourth.wait_log("is not in the list of proxies");
     wait_for_ring(&[&first, &second]);
@@ -528,7 +528,7 @@ fn mount_secret(dir: &Path, version: &str, text: &str) {
 fn the_secret_is_rotated_with_proxies_at_different_steps() {
     let mut tier = Cluster::new(&[1, 2]);
     tier.dns.serve(&zone(&[(1, 11), (2, 12)]));
-    let script = block("docs/rules/ring.md", "bash", "openssl rand");
+    let script = block("docs/guides/named-proxies.md", "bash", "openssl rand");
     follow_manual(&script, &tier.path(""), Path::new(""));
     let new = fs::read_to_string(tier.path("ring-secret")).unwrap();
     let mount = tier.path("mount");

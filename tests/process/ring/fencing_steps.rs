@@ -10,7 +10,7 @@ use homing_kit::tier::Tier;
 
 /// The page's addresses are 10.1.0.2 and up. Proxy 0 has the first one.
 const PAGE_NETWORK: &str = "10.1.0.";
-const RING_GUIDE: &str = "docs/guides/ring.md";
+const FENCING_GUIDE: &str = "docs/guides/fencing.md";
 
 /// What stands in backticks in the numbered steps of a section, in its order.
 fn instructions(page: &str, heading: &str) -> Vec<String> {
@@ -160,7 +160,7 @@ fn one_proxy_of_three_is_replaced_with_a_restart_after_every_step() {
 
 /// Sets `director_fencing` as the section says, on one proxy after the other. Returns the ring after the last one.
 fn switch(heading: &str, is_on_before: bool) -> ChangingRing {
-    let instructions = instructions(RING_GUIDE, heading);
+    let instructions = instructions(FENCING_GUIDE, heading);
     let mut settings = instructions.iter();
     let value = settings.find_map(|text| text.strip_prefix("director_fencing = "));
     let mut ring = ChangingRing::start(is_on_before);
@@ -180,7 +180,7 @@ fn switch(heading: &str, is_on_before: bool) -> ChangingRing {
 #[test]
 fn fencing_is_switched_on_without_an_outage() {
     let mut ring = switch("Switching it on", false);
-    let instructions = instructions(RING_GUIDE, "Switching it on");
+    let instructions = instructions(FENCING_GUIDE, "Switching it on");
     let log_line = instructions.last().unwrap();
     for number in ring.numbers() {
         ring.proxies.get_mut(&number).unwrap().wait_log(log_line);

@@ -1,4 +1,4 @@
-//! Finds the addresses of named proxies, and keeps their names for the next process (docs/rules/ring.md).
+//! Finds the addresses of named proxies, and keeps their names for the next process (docs/guides/named-proxies.md).
 //!
 //! | module | what it does |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! The fence command must succeed before health takes a failed backend down (docs/rules/failover.md, the fence
+//! The fence command must succeed before health takes a failed backend down (docs/guides/nfs.md, the fence
 //! command).
 //!
 //! | module | what it is about |

@@ -1,4 +1,4 @@
-//! `director_fencing`: a proxy serves only under a lease from a majority (docs/rules/fencing.md;
+//! `director_fencing`: a proxy serves only under a lease from a majority (docs/guides/fencing.md;
 //! docs/protocol/ring.md, fencing).
 //!
 //! A roll call that has passed a majority is a lease. Any two majorities share a proxy, and that one lists every

@@ -1,4 +1,4 @@
-//! Proxies that answer our dials, and do not let us in (docs/rules/ring.md, splits).
+//! Proxies that answer our dials, and do not let us in (docs/guides/ring.md, splits).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
