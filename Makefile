@@ -319,6 +319,8 @@ site: ## the manual as a searchable site with checked links, in target/site
 
 screenshots: ## the dashboard's pictures in docs/images; as root
 	HOMING_SCREENSHOTS=$(CURDIR)/docs/images $(INTEGRATION) --test-threads 2 http::page:: http::proxies::
+	$(CARGO) build --release --workspace
+	python3 tests/lab/screenshot.py target/release/homing docs/images/dashboard.png
 
 # On amd64 for arm64, in target/packages too: make deb ARCH=arm64. That needs root, and micromamba for its Rust.
 deb: ## the Debian package, in target/packages; needs Python and debhelper

@@ -1,12 +1,14 @@
 # shellcheck shell=sh disable=SC2016,SC2030,SC2031,SC2034,SC2154 # run.sh reads this file, and has the functions and variables
 # The pages of docs/start, block by block as they stand, on the hosts of site.sh. The first line of a block says where
 # it belongs: `# on HOSTS` is run, `# FILE on HOSTS` is written, and `# add to FILE on HOSTS` is appended.
+# `# above the first table of FILE on HOSTS` is inserted there. A block of `text` is the output of the block before it.
 
 # hosts_of WORDS: the first processes of the hosts that the pages mean.
 hosts_of() {
     case $1 in
     "all proxies") echo "$proxy1 $proxy2 $proxy3" ;;
     "the first proxy" | "the admin host") echo "$proxy1" ;;
+    "the two new proxies") echo "$proxy2 $proxy3" ;;
     "both backends") echo "$backend1 $backend2" ;;
     "backends with Dovecot 2.3") echo "$backend1" ;;
     "backends with Dovecot 2.4") echo "$backend2" ;;
@@ -20,7 +22,7 @@ hosts_of() {
 }
 
 open_page() {
-    page=docs/start/$1 blocks=0
+    page=docs/start/$1 blocks=0 outputs=0
 }
 
 # The blocks of the page that name their hosts.
@@ -34,6 +36,7 @@ marked_blocks() {
 
 close_page() {
     [ "$(marked_blocks)" = "$blocks" ] || fail "$page has more blocks than the $blocks that were taken"
+    [ "$(grep -c '^```text' "$here/../../../$page")" = "$outputs" ] || fail "$page shows output that was not compared"
 }
 
 # next_block WORD: the next block, which must have this word, into $work/block.
@@ -50,6 +53,7 @@ apply_block() {
     case $head in
     "# on "*) script="cd; $(cat "$work/block")" ;;
     "# add to "*) script="cat >> $file" ;;
+    "# above the first table of "*) script="sed -i \"\$((\$(grep -n -m 1 '^\[' $file | cut -d: -f1) - 1))r /dev/stdin\" $file" ;;
     *) script="cat > $file" ;;
     esac
     machines=$(hosts_of "${head#* on }")
@@ -71,6 +75,76 @@ take() {
     done
 }
 
+# Output without what varies: the version, times, and which of two failed checks is named.
+masked() {
+    sed -E -e 's/[[:space:]]+$//' \
+        -e 's/ [0-9]+\.[0-9]+\.[0-9]+( \(.*\))?$/ VERSION/' \
+        -e 's/[0-9-]{10} [0-9:]{8} [-+][0-9:]{5}/TIME/' \
+        -e 's/; for [0-9][^.]*\./; for SOME TIME./' \
+        -e 's/(imap-143|lmtp-24):/CHECK:/'
+}
+
+# Sets the page's next output aside, in $work/shown.
+next_output() {
+    outputs=$((outputs + 1))
+    awk -v wanted="$outputs" '/^```/ { inside = /text/ && ++count == wanted; next } inside' "$here/../../../$page" |
+        masked > "$work/shown"
+}
+
+# Whether the last block has printed that. The difference is in $work/difference.
+is_as_shown() {
+    masked < "$work/said" | diff -u "$work/shown" - > "$work/difference"
+}
+
+fail_by_difference() {
+    on "$proxy1" fail "block $blocks of $page does not print what the page shows: $(cat "$work/difference")"
+}
+
+# The last block must have printed the page's next output.
+compare_output() {
+    next_output
+    is_as_shown || fail_by_difference
+}
+
+# Runs the last block at the first proxy, on a terminal: a pipe would get the tables for scripts.
+run_at_terminal() {
+    on "$proxy1" in_it script -qec "stty cols 100 rows 40; $(cat "$work/block")" /dev/null
+}
+
+prints_as_shown() {
+    run_at_terminal < /dev/null > "$work/said" 2>&1 || echo "exit status $?" >> "$work/said"
+    is_as_shown
+}
+
+# take_until_as_shown WORD: the next block, which changes nothing, until it prints the page's next output.
+take_until_as_shown() {
+    next_block "$1"
+    next_output
+    end=$(($(date +%s) + PATIENCE))
+    until prints_as_shown; do
+        [ "$(date +%s)" -lt "$end" ] || fail_by_difference
+        sleep 0.2
+    done
+}
+
+# The pages link to the settings for Postfix, which are the first in the guide on delivery.
+add_delivery_settings() {
+    must grep -qF '](../guides/delivery.md)' "$here/../../../$page"
+    {
+        echo '# add to main.cf'
+        page guides/delivery.md -e '1,/^```postfix/d' -e '/^```/,$d'
+    } >> "/proc/$mta/root/etc/postfix/main.cf"
+}
+
+# opens_dashboard HOST TOKEN [OPTION OF CURL...]: the page's address has the dashboard, and the token gets its verdict.
+opens_dashboard() {
+    machine=$1 token=$2
+    shift 2
+    url=$(grep -oE 'https?://[0-9.:]+/' "$here/../../../$page")
+    on "$machine" in_it curl -fsS -m 60 "$@" "$url" | grep 'Can everybody log in' > /dev/null &&
+        on "$machine" in_it curl -fsS -m 60 "$@" -o /dev/null -H "Authorization: Bearer $token" "${url}api/v1/verdict"
+}
+
 # take_at_terminal WORD: the next block, at the first proxy. It asks for ann's password, and must pass its logins.
 take_at_terminal() {
     next_block "$1"
@@ -79,14 +153,14 @@ take_at_terminal() {
     {
         wait_for "prompt" grep -q '^Password for' "$work/said"
         echo secret
-    } | on "$proxy1" in_it script -qec "$(cat "$work/block")" /dev/null >> "$work/said" 2>&1 ||
+    } | run_at_terminal >> "$work/said" 2>&1 ||
         on "$proxy1" fail "block $blocks of $page: $(cat "$work/said")"
     must grep -q 'login tests passed' "$work/said"
 }
 
-# shows PATTERN [LINES]: the last block succeeds, and prints that.
+# shows PATTERN: the last block succeeds, and prints that.
 shows() {
-    apply_block && [ "$(grep -c -- "$1" "$work/said")" -ge "${2:-1}" ]
+    apply_block && grep -q -- "$1" "$work/said"
 }
 
 # reads_mail ADDRESS: ann gets her first mail through this proxy.
@@ -106,7 +180,7 @@ has_one_backend() {
 }
 
 is_back() {
-    on "$proxy2" in_it homing status | grep -q "^$1 .* up "
+    on "$proxy2" in_it homing status 2> /dev/null | grep -q "^$1 .* up "
 }
 
 install_page() {
@@ -139,17 +213,23 @@ one_proxy_page() {
     if [ "$home" = "$backend1" ]; then address=10.2.0.11; else address=10.2.0.12; fi
     take "user show"
     must grep -q "$address" "$work/said"
+    take_until_as_shown "homing status"
     take_at_terminal "check --login"
+    compare_output
+    take http_tokens "homing upgrade"
+    # The hosts have no sshd. The browser's requests begin where the tunnel ends.
+    next_block "ssh -L 8080:127.0.0.1:8080"
+    must opens_dashboard "$proxy1" "$(sed -n 's/^dashboard read //p' "$work/said")"
     close_page
 }
 
 three_proxies_page() {
     open_page three-proxies.md
-    take proxies "service lmtp" "restart dovecot" "homing check"
-    next_block "proxy list"
-    wait_for "three proxies" shows '^10.1.0.[234].* serving ' 3
-    wait_for "two backends" shows '^10.2.0.1[12] .* up ' 2
-    take virtual_transport sendmail
+    take proxies "service lmtp" "restart dovecot" tokens "homing check"
+    take_until_as_shown "proxy list"
+    for backend in 10.2.0.11 10.2.0.12; do wait_for "backend $backend" is_back "$backend"; done
+    add_delivery_settings
+    take sendmail
     next_block curl
     wait_for "the first mail" shows 'first mail'
     must reads_mail 10.1.0.3
@@ -159,15 +239,14 @@ three_proxies_page() {
     must grep -q 250 "$work/said"
 
     take "stop dovecot"
-    next_block "backend health"
-    wait_for "failover" shows "$address .*down by health"
+    wait_for "failover" on "$proxy1" in_it sh -c "homing backend health | grep -q '$address .*down by health'"
     wait_for "login after the failover" reads_mail 10.1.0.4
     on "$((backend1 + backend2 - home))" wait_logged dovecot "user=<ann@example.org>"
+    take_until_as_shown "homing status"
     take "start dovecot"
     wait_for "return of the backend" is_back "$address"
     take_at_terminal --all-backends
-    must grep -q 'logs in at backend 10.2.0.11' "$work/said"
-    must grep -q 'logs in at backend 10.2.0.12' "$work/said"
+    compare_output
     close_page
 }
 
@@ -217,11 +296,13 @@ production_page() {
     cp "/proc/$proxy1/root/usr/share/homing/homing-alerts.yml" "/proc/$monitor/root/etc/prometheus/"
     wait_for "three proxies that serve" all_serve
     wait_for "a login through HAProxy" reads_mail mail.example.org
+    add_delivery_settings
     take lmtp_tls sendmail scrape_configs "restart prometheus"
     next_block curl
     wait_for "the mail through HAProxy" shows 'SEARCH 2'
     take "homing status"
     take_at_terminal "check --login"
+    must opens_dashboard "$monitor" "$(cat "/proc/$proxy1/root/root/token")" --cacert /etc/prometheus/homing-ca.pem
     close_page
 
     # Each hop has TLS, and the firewall drops a client that bypasses the load balancer.
