@@ -13,7 +13,7 @@ use super::{files, say};
 const CONTENTS: &str = "docs/README.md";
 /// The parts that an administrator reads from end to end, in an evening.
 const EVENING_PARTS: [&str; 3] = ["docs/start/", "docs/operate/", "tuning.md"];
-const EVENING_WORDS: usize = 14_000;
+const EVENING_WORDS: usize = 13_000;
 /// The parts in which a topic has one page.
 const TOPICS: [&str; 5] = [
     "docs/start/",

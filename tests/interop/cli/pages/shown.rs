@@ -64,7 +64,6 @@ fn pages() -> Vec<PathBuf> {
         "docs/operate",
         "docs/protocol",
         "docs/reference",
-        "docs/rules",
         "docs/stacks",
         "docs/start",
         "loadgen",
