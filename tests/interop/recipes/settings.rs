@@ -55,7 +55,8 @@ fn missing_settings(block: &str) -> String {
         missing += "backends = \"10.2.0.11\"\n";
     }
     let has_proxies = sets(["proxies", "director_servers"]);
-    let is_in_a_ring = has_proxies || block.contains("director_ring_");
+    let is_in_a_ring =
+        has_proxies || block.starts_with("# in a ring") || block.contains("director_ring_");
     if is_in_a_ring && !has_proxies {
         missing += "proxies = \"10.1.0.2 10.1.0.3 10.1.0.4\"\n";
     }

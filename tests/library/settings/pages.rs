@@ -11,6 +11,7 @@ use crate::library::settings::support::Lab;
 
 const WHOLE_FILE: &str = "# /etc/homing/homing.toml";
 const ABOVE_THE_TABLES: &str = "# above the first table";
+const RING_PAGE: &str = "docs/start/three-proxies.md";
 
 /// The files that a reader may have, each with its origin.
 fn readers_files() -> [(&'static str, String); 3] {
@@ -18,11 +19,20 @@ fn readers_files() -> [(&'static str, String); 3] {
     [
         ("dist/homing.toml", manual::read("dist/homing.toml")),
         of_page("docs/start/one-proxy.md"),
-        of_page("docs/start/three-proxies.md"),
+        of_page(RING_PAGE),
     ]
 }
 
-/// The file with the block in it, and without the settings and listeners that the block says it replaces.
+/// Whether a block of `page` is meant for the file of `origin`. A start page extends its own file.
+fn is_meant_for(origin: &str, page: &str, block: &str) -> bool {
+    if page.starts_with("docs/start/") {
+        return origin == page;
+    }
+    let first_line = block.lines().next().unwrap_or_default();
+    origin == RING_PAGE || !first_line.contains("in a ring")
+}
+
+/// The file with the block in it, and without the settings and tables that the block says it replaces.
 fn paste(block: &str, file: &str) -> String {
     let first_line = block.lines().next().unwrap_or_default();
     let (_, replaced) = first_line.split_once("replaces ").unwrap_or_default();
@@ -38,7 +48,9 @@ fn paste(block: &str, file: &str) -> String {
     let mut tables = String::new();
     for table in parts {
         let has_type = |name: &&str| table.contains(&format!("\ntype = \"{name}\""));
-        if !names.iter().any(has_type) {
+        let is_replaced_check =
+            table.starts_with("health_check") && names.contains(&"health_check");
+        if !is_replaced_check && !names.iter().any(has_type) {
             tables.extend(["[[", table, "\n"]);
         }
     }
@@ -77,7 +89,10 @@ fn blocks_of_settings_can_be_pasted() {
             let found = if block.starts_with(WHOLE_FILE) || page == "README.md" {
                 fault(block, block)
             } else {
-                files.iter().find_map(|(origin, file)| {
+                let mut meant = files
+                    .iter()
+                    .filter(|(origin, _)| is_meant_for(origin, &page, block));
+                meant.find_map(|(origin, file)| {
                     let why = fault(block, &paste(block, file))?;
                     Some(format!("in the file of {origin}: {why}"))
                 })
