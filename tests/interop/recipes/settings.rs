@@ -16,7 +16,8 @@ const WITNESS: Ipv4Addr = Ipv4Addr::new(10, 1, 0, 9);
 fn install_files(block: &str, address: Ipv4Addr) {
     let authority = Authority::new();
     let (certificate, key) = authority.give(address.into());
-    for line in block.lines() {
+    // Of an array, the first file is enough.
+    for line in block.replace(" = [", " = ").lines() {
         let Some((name, value)) = line.split_once(" = \"/") else {
             continue;
         };
