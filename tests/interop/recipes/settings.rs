@@ -12,6 +12,12 @@ const SECOND_PROXY: Ipv4Addr = Ipv4Addr::new(10, 1, 0, 3);
 /// A witness has a file of its own.
 const WITNESS: Ipv4Addr = Ipv4Addr::new(10, 1, 0, 9);
 
+/// The tag of the first backend that has one.
+fn first_tag(block: &str) -> &str {
+    let (_, rest) = block.split_once('@').expect("a backend with a tag");
+    rest.split([' ', '"']).next().unwrap_or_default()
+}
+
 /// Writes the files that the settings of a block name, each as the name of its setting suggests.
 fn install_files(block: &str, address: Ipv4Addr) {
     let authority = Authority::new();
@@ -28,7 +34,7 @@ fn install_files(block: &str, address: Ipv4Addr) {
             "path" | "state_path" => continue,
             "http_tokens" => monitoring::tokens(),
             "username_alias_file" => "sales ann\n".to_owned(),
-            "user_map" => "* old\n".to_owned(),
+            "user_map" => format!("* {}\n", first_tag(block)),
             _ if has("command") => "#!/bin/sh\nexit 1\n".to_owned(),
             _ if has("password") || has("secret") => "0123456789abcdef".repeat(4),
             _ if has("cert") => certificate.clone(),
