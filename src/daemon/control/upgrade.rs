@@ -107,7 +107,7 @@ impl Shared {
             let why = why.to_string();
             tracing::error!("upgrade: given up, this process goes on: {why}");
             // An error of the configuration has several lines, and systemd reads each line as an assignment.
-            let why = Vec::from_iter(why.lines().map(str::trim)).join(" ");
+            let why = Vec::from_iter(why.lines().map(str::trim)).join("; ");
             self.process.fail_upgrade(why.clone());
             // Nothing can be done when systemd does not listen.
             let _ = systemd::notify(&format!("STATUS=upgrade given up: {why}"));

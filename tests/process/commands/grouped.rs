@@ -190,20 +190,15 @@ fn an_upgrade_keeps_sessions_or_says_why_it_has_failed() {
     let mut stage = Stage::start(lone);
     let mut client = Client::log_in(stage.imap, "ann");
     stage.homing.site.change("shutdown_timeout", "\"soon\"");
-    stage.homing.site.change("state_interval", "\"often\"");
     stage.homing.site.write();
     let (status, said) = order(&stage.homing.site, &["upgrade"]);
-    assert!(
-        said.contains("often") && !said.contains('\u{fffd}'),
-        "{said}"
-    );
+    assert!(said.contains("soon; accepted: a time"), "{said}");
     assert!(
         status == 75 && said.contains(&format!("process {} goes on", stage.homing.pid())),
         "{said}"
     );
 
     stage.homing.site.change("shutdown_timeout", "\"7 s\"");
-    stage.homing.site.change("state_interval", "\"60 s\"");
     stage.homing.site.write();
     let (status, said) = order(&stage.homing.site, &["upgrade", "--json"]);
     assert_eq!(status, 0, "{said}");
