@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::homes::{HomesReport, ProxyHomes};
 use crate::released;
 use crate::verdict::{TierEvidence, UnknownProxy};
+use homing_core::wording::Wording;
 use homing_core::{Mono, Wall};
 use homing_wire::admin::{FailureRow, MailSessionRow};
 use homing_wire::ring::{AnswerPart, MemberId};
@@ -105,6 +106,14 @@ pub fn proxy_name(proxy: MemberId) -> String {
     match proxy.released_form().port() {
         0 => ALONE.to_owned(),
         _ => proxy.to_string(),
+    }
+}
+
+/// A proxy of a [`RingReport`], where one without a ring has port 0. The current wording is that of [`proxy_name`].
+pub fn worded_proxy(name: &str, wording: Wording) -> &str {
+    match wording {
+        Wording::Current if name.ends_with(":0") => ALONE,
+        _ => name,
     }
 }
 

@@ -109,6 +109,12 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
     if lacks_decision_on_domains(&settings) {
         warn(NO_DECISION_ON_DOMAINS);
     }
+    if found.is_empty()
+        && let Some(who) = &who
+        && let Some(warning) = faults::state_folder_warning(&settings, who)
+    {
+        warn(&warning);
+    }
     check_user_map(&settings, who.as_ref(), &mut found);
     for fault in found {
         match fault.ends {

@@ -286,6 +286,23 @@ fn the_evidence_of_a_thousand_backends_fits_the_ring_and_keeps_the_one_that_fail
         (Answer::Partly, 1)
     );
     assert_eq!(verdict.backend(id(999)).unwrap().affected_users, 20);
+
+    // A fault keeps its start when only a check that began to fail later is left.
+    let mut tier = tier;
+    tier.proxies[0].1.outcomes.clear();
+    tier.now = 100;
+    let mut previous = None;
+    for since in [70, 90] {
+        tier.proxies[0].1.backends[0].check = CheckResult::Fails {
+            since,
+            why: String::new(),
+            is_full: false,
+            protocols: Vec::new(),
+            other_logins_pass: false,
+        };
+        previous = judge(&tier, previous.as_ref());
+    }
+    assert_eq!(previous.unwrap().since, Some(70));
 }
 
 #[test]

@@ -9,7 +9,7 @@ use crate::documents::Why;
 use crate::http::{Arguments, Document, Problem};
 use crate::plan::ListTooLarge;
 use crate::requests::{ApiError, RingWhy};
-use crate::ring_report::{RingFailure, RingReport};
+use crate::ring_report::{RingFailure, RingReport, worded_proxy};
 use crate::rows::failure_text;
 use homing_core::Wall;
 use homing_core::wording::Wording;
@@ -164,7 +164,7 @@ fn failure_sentence(failure: &RingFailure, now: Wall, wording: Wording) -> Strin
     let ago = rough_duration(now.0.saturating_sub(failure.row.last));
     format!(
         "A login failed {ago} ago at proxy {}: {}.",
-        failure.proxy,
+        worded_proxy(&failure.proxy, wording),
         failure_text(&failure.row, wording)
     )
 }

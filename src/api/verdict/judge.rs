@@ -42,6 +42,7 @@ pub fn judge(tier: &TierEvidence, previous: Option<&Verdict>) -> Option<Verdict>
             .since
             .into_iter()
             .chain(earlier.and_then(|earlier| earlier.since))
+            .chain(previous.and_then(|verdict| start_at_backends(finding, verdict)))
             .min();
     }
     let answer = findings
@@ -63,6 +64,18 @@ pub fn judge(tier: &TierEvidence, previous: Option<&Verdict>) -> Option<Verdict>
         unknown_proxies,
         pauses,
     })
+}
+
+/// When the `previous` verdict had the same fault of a backend begin. Checks recover one by one, and those that still
+/// fail may have begun later.
+fn start_at_backends(finding: &Finding, previous: &Verdict) -> Option<u64> {
+    let same = previous.findings.iter().filter(|earlier| {
+        earlier.cause == finding.cause
+            && earlier.culprits.iter().any(|culprit| {
+                culprit.kind == CulpritKind::Backend && finding.culprits.contains(culprit)
+            })
+    });
+    same.filter_map(|earlier| earlier.since).min()
 }
 
 /// Whether logins have stopped at all backends or at all proxies, and nearly nobody gets in.

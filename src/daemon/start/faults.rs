@@ -22,6 +22,7 @@ use homing_cluster::user_map::MapFile;
 use homing_core::Wall;
 use homing_os::clock;
 use homing_os::privileges::{self, Account, PrivilegeError};
+use homing_os::store::Store;
 use homing_proxy as proxy;
 use homing_proxy::certificate_files::CertificateFileError;
 use homing_proxy::tls::certificate_check::{self, Depth};
@@ -368,6 +369,33 @@ fn permission_warnings(subject: &Subject<'_>) -> Vec<String> {
         }
     }
     said
+}
+
+/// For `homing check`: a warning if `who` cannot write the state folder, and no systemd unit will hand it over.
+///
+/// [`find`] exempts the unit's folder, which is root's until the unit's first start.
+pub fn state_folder_warning(settings: &Config, who: &Account) -> Option<String> {
+    let has_unit = |prefix: &&str| {
+        Path::new(prefix)
+            .join("systemd/system/homing.service")
+            .exists()
+    };
+    let is_service = Path::new("/run/systemd/system").exists()
+        && ["/etc", "/lib", "/usr/lib", "/usr/local/lib"]
+            .iter()
+            .any(has_unit);
+    if is_service || Store::of_service().is_some() {
+        return None;
+    }
+    let folder = settings.state_path.as_deref()?.parent()?;
+    let user = settings.user.as_deref()?;
+    let access = who
+        .borrowed(|| may(folder, AccessFlags::W_OK | AccessFlags::X_OK))
+        .ok()?;
+    let folder = folder.display();
+    (access == Err(nix::errno::Errno::EACCES)).then(|| {
+        format!("state_path: {user} cannot write {folder}, so `homing run` saves no state: chown {user} {folder}")
+    })
 }
 
 /// The user of the settings, where this process is another one.

@@ -208,7 +208,9 @@ fn check_name(tag: &WrittenTag, config: &Config, problems: &mut Problems<'_>) {
     known.sort_unstable();
     known.dedup();
     let mut accepted = format!("a backend ADDRESS@{name} there");
-    if !known.is_empty() {
+    if name == "-" {
+        "settings for backends without a tag above the first table, where each [[tag]] can override them".clone_into(&mut accepted);
+    } else if !known.is_empty() {
         let hint = nearest(name, known.into_iter());
         accepted = format!("{accepted}, or another name: {hint}");
     }

@@ -102,6 +102,8 @@ fn a_tag_without_backends_is_a_fault_that_does_not_stop_a_start() {
     let told = "t.toml:3: tag.name: No backend of director_mail_servers has the tag 'Old'\n    \
                 accepted: a backend ADDRESS@Old there, or another name: did you mean old?";
     assert_eq!(lines(&warnings), [told]);
+    let untagged = read("[[tag]]\nname = '-'").unwrap().warnings;
+    assert!(lines(&untagged)[0].contains("without a tag above the first table"));
 }
 
 #[test]

@@ -276,7 +276,13 @@ pub(super) mod interop {
         let stage = Stage::start(lone);
         let site = &stage.homing.site;
         let _session = Client::log_in(stage.imap, "ann");
-        let mut said = on_terminal(site, "", "status");
+        let mut said = on_terminal(site, "stty cols 0 rows 0;", "status");
+        assert!(said.contains("Can everybody log in? Yes"), "{said}");
+        let shown = on_terminal(site, "", "user show ann --wide");
+        assert!(
+            shown.contains("localhost") && !shown.contains("failed logins"),
+            "{shown}"
+        );
         for command in [
             "user show ben",
             "user sessions",

@@ -48,7 +48,8 @@ function showBackends(list, drains) {
   const problems = backends.filter(isProblem).length;
   const shown = isWhole ? backends : backends.slice(0, BACKENDS_AT_FIRST);
   settle(byId("backends"), ...shown.map(backendRow));
-  say("backends-problems", problems ? `· ${number(problems)} of ${number(backends.length)} need attention` : "");
+  const verb = problems === 1 ? "needs" : "need";
+  say("backends-problems", problems ? `· ${number(problems)} of ${number(backends.length)} ${verb} attention` : "");
   byId("backends-all").hidden = backends.length <= BACKENDS_AT_FIRST;
   say("backends-all", isWhole ? `Show ${BACKENDS_AT_FIRST}` : `Show all ${number(backends.length)}`);
   byId("health-column").hidden = !backends.some((item) => item.health || summaryOf(item)?.login_p99_us);

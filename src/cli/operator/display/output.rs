@@ -12,8 +12,12 @@ pub(crate) use super::table::{Table, safe};
 use crate::operator::failure::Failure;
 use crate::print::is_for_people;
 pub(crate) use homing_api::documents::lossy;
+use homing_api::ring_report::worded_proxy;
 use homing_core::wording::Wording;
 use homing_wire::name_text::Named;
+
+/// The width of a terminal that reports no size, such as a serial console.
+const DEFAULT_COLUMNS: usize = 80;
 
 /// Prints a table, or the same as JSON.
 pub(crate) fn list<T: Serialize>(
@@ -46,8 +50,23 @@ pub(crate) fn terminal() -> Option<usize> {
     if !io::stdout().is_terminal() {
         return None;
     }
-    let (Width(width), _) = terminal_size()?;
-    (width > 0).then_some(usize::from(width))
+    Some(match terminal_size() {
+        Some((Width(width @ 1..), _)) => usize::from(width),
+        _ => DEFAULT_COLUMNS,
+    })
+}
+
+/// A tag within a sentence. People see the empty tag as `-`, as in tables and user maps.
+pub(crate) fn tag(name: &str) -> &str {
+    match name {
+        "" if is_for_people() => "-",
+        _ => name,
+    }
+}
+
+/// A proxy of a ring report, which people see under the name that the status gives it.
+pub(crate) fn proxy(name: &str) -> &str {
+    worded_proxy(name, wording())
 }
 
 /// A paragraph in lines that fit a terminal, all but the first behind `indent` blanks; as it is where there is none.

@@ -148,8 +148,7 @@ impl<'a> Logins<'a> {
             Err(error) => return Ok(Err(error)),
         };
         let Some(session) = self.find_session(client)? else {
-            let why = "the running proxy has no session of this login".to_owned();
-            return Ok(Err(MailError::NotHoming(why)));
+            return Ok(Err(mail.explain_missing_session()));
         };
         let backend = session.backend;
         if !listener.has_own_backends {

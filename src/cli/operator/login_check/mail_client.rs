@@ -23,6 +23,8 @@ use homing_tls::{Tls, trust};
 /// says more.
 const TIME_LIMIT: Duration = Duration::from_secs(45);
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
+/// How long the end of a session may take to arrive here.
+const CLOSE_LIMIT: Duration = Duration::from_secs(1);
 /// Most bytes of the response to one command.
 const MAX_RESPONSE: usize = 1 << 20;
 
@@ -170,6 +172,25 @@ impl MailClient {
             }
         }
         Err(MailError::Broken("the response has no end".to_owned()))
+    }
+
+    /// Why the proxy has no session of a successful login: the backend has ended it, or another program has the port.
+    pub fn explain_missing_session(mut self) -> MailError {
+        self.deadline = clock::mono() + CLOSE_LIMIT;
+        // The deadline ends it.
+        loop {
+            match self.receive() {
+                Ok(_) => {}
+                Err(MailError::Timeout) => {
+                    let why = "the running proxy has no session of this login";
+                    return MailError::NotHoming(why.to_owned());
+                }
+                Err(_) => {
+                    let why = "the password was accepted, but the session ended at once: see the backend's log";
+                    return MailError::Broken(why.to_owned());
+                }
+            }
+        }
     }
 
     /// Logs out, and waits until the connection is closed, so that the backend has closed the mailbox.

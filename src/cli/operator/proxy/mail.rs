@@ -67,7 +67,9 @@ pub(crate) fn of_ring(common: &AdminOptions, request: RingSessions) -> Done {
 
 /// Prints a table of sessions, each with its proxy.
 pub(crate) fn print_of_ring(sessions: &[RingSession], wide: bool) -> Result<(), Failure> {
-    let named = |it: &RingSession| MailSession::of(it.row.clone(), Some(&it.proxy));
+    let named = |session: &RingSession| {
+        MailSession::of(session.row.clone(), Some(output::proxy(&session.proxy)))
+    };
     let all: Vec<_> = sessions.iter().map(named).collect();
     output::list(false, &all, || table(&all, true).wide(wide))
 }

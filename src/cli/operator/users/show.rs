@@ -53,7 +53,7 @@ fn print(summary: &UserSummary, is_wide: bool) -> Result<(), Failure> {
         let lines = String::from_iter(failures.iter().map(|failure| why::line(&failure.row)));
         output::print(&format!(
             "\nFailures at proxy {}:\n{lines}",
-            safe(&failures[0].proxy)
+            safe(output::proxy(&failures[0].proxy))
         ))?;
     }
     if !report.deliveries.is_empty() {
@@ -101,7 +101,7 @@ fn delivery_table(deliveries: &[RingDelivery], limit: usize) -> Table {
                 true => "deferred".to_owned(),
                 false => row.result.clone(),
             },
-            proxy.clone(),
+            output::proxy(proxy).to_owned(),
             ip_text(row.client),
             row.user.clone(),
             row.detail.clone(),

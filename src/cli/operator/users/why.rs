@@ -101,7 +101,7 @@ fn failure_table<'a>(all: impl Iterator<Item = (&'a FailureRow, &'a str)>) -> Ta
             it.client.map(ip_text).unwrap_or_default(),
             match proxy {
                 "" => it.proxy.map(ip_text).unwrap_or_default(),
-                proxy => proxy.to_owned(),
+                proxy => output::proxy(proxy).to_owned(),
             },
             failure_text(it, output::wording()).to_owned(),
         ]);
@@ -155,7 +155,7 @@ fn print_with_ring(args: &WhyArgs, places: &[Why], report: &RingReport) -> Resul
     }
     for same in report.failures.chunk_by(|a, b| a.proxy == b.proxy) {
         let lines: String = same.iter().map(|it| line(&it.row)).collect();
-        let proxy = output::safe(&same[0].proxy);
+        let proxy = output::safe(output::proxy(&same[0].proxy));
         output::print(&format!("\nlast failed logins at {proxy}:\n{lines}"))?;
     }
     Ok(())
@@ -335,10 +335,11 @@ fn facts(why: &Why, room: Option<usize>) -> Vec<(&str, String)> {
     pairs.extend(why.expires.map(|it| ("expires", output::time(it))));
     pairs.push(("hash ring", place(&why.hashed)));
     pairs.push(("initial config", place(&why.initial_config)));
-    let extra = why
-        .extra
-        .iter()
-        .map(|(name, value)| (name.as_str(), legacy::reworded(value)));
+    let extra = why.extra.iter().map(|(name, value)| match name.as_str() {
+        // The count includes deliveries.
+        FAILED if room.is_some() => ("failures", value.clone()),
+        name => (name, legacy::reworded(value)),
+    });
     pairs.extend(extra);
     pairs.push(("why", why.reason.clone()));
     pairs

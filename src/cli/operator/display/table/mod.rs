@@ -195,8 +195,9 @@ impl Table {
         let mut notes = Vec::new();
         if problems > 0 && self.rows.len() > IN_SIGHT {
             let all = self.rows.len();
+            let verb = if problems == 1 { "needs" } else { "need" };
             notes.push(format!(
-                "{problems} of {all} need attention: see the first lines"
+                "{problems} of {all} {verb} attention: see the first lines"
             ));
         }
         let is_there = |at: usize| laid.iter().any(|it| it.0 == at);

@@ -92,7 +92,7 @@ fn two_hundred_backends_end_with_how_many_need_a_look() {
     }
     let text = table.render(Some(80));
     assert!(text.starts_with("address     state\n10.0.0.150  down\n10.0.0.0    up\n"));
-    assert!(text.ends_with("\n1 of 200 need attention: see the first lines\n"));
+    assert!(text.ends_with("\n1 of 200 needs attention: see the first lines\n"));
 }
 
 #[test]

@@ -10,7 +10,7 @@ use super::user_list::Wanted;
 use crate::operator::connect;
 use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
-use crate::operator::display::output::{lossy, safe};
+use crate::operator::display::output::{self, lossy, safe};
 use crate::operator::failure::{Code, Failure};
 use homing_api::user_tag::TagSource;
 use homing_mail::name::home_key;
@@ -68,7 +68,8 @@ impl Selection {
                 .find(|backend| backend.tag == tag.as_bytes() && is_in_service(backend))
             else {
                 let text = format!(
-                    "tag {tag} has no backend in service to list its users: name a tag with --all-of"
+                    "tag {} has no backend in service to list its users: name a tag with --all-of",
+                    output::tag(&tag)
                 );
                 return Err(Failure::temporary(safe(&text)));
             };

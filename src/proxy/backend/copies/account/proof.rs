@@ -11,6 +11,8 @@ use super::Account;
 use super::mail_session::{LoginFailure, MailSession};
 use crate::backend::copies::CopyError;
 
+const NO_MAILBOX: &str = "If the account has no mailbox, as Cyrus allows, set a home record instead \
+                          (docs/guides/home-records.md)";
 const OWNERS_VIEW: &str = "With Dovecot's ACL plugin a master login must get the owner's rights, by acl_user \
                            (docs/migrate/verification.md#comparing-by-logins)";
 
@@ -67,7 +69,8 @@ impl<'a> Account<'a> {
         let reply = session.ask(&[b"EXAMINE INBOX"])?;
         let master_user = &self.backend.migration_login()?.master_user;
         if !reply.is_ok {
-            let error = refusal(&format!("the login opens no INBOX ({})", reply.status));
+            let error = refusal(&format!("the login opens no INBOX ({})", reply.status))
+                .with_remedy(NO_MAILBOX);
             return Err(if master_user.is_some() {
                 error.with_remedy(OWNERS_VIEW)
             } else {

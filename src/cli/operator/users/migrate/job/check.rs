@@ -1,6 +1,7 @@
 //! Whether a user needs a migration, and with which step it begins.
 
 use super::{BY_HAND, Job, Shared, Stage, Step, UserReport, over};
+use crate::operator::display::output;
 use crate::operator::users::migrate::copy_command::Route;
 use crate::operator::users::migrate::note::Owner;
 use crate::operator::users::migrate::progress::{Ending, Verdict};
@@ -29,19 +30,22 @@ impl Job {
         let Some(tag) = placement.tag else {
             return Ok(over(Verdict::Refused, "the user_map names no home"));
         };
+        let shown = output::tag(tag);
         match (&self.note, why) {
             (Some(note), _) if tag != note.from && (note.has_failed || tag != note.to) => {
-                let text = format!("{note}, and the map says tag {tag}: {BY_HAND}");
+                let text = format!("{note}, and the map says tag {shown}: {BY_HAND}");
                 Ok(over(Verdict::Suspended, text))
             }
             (Some(_), _) if tag == self.tag => {
                 if let Some(record) = report.records().next() {
                     report.confirm_record(record)?;
                 }
-                let text = format!("at {tag}, where an earlier run had left the user suspended");
+                let text = format!("at {shown}, where an earlier run had left the user suspended");
                 Ok(self.enter(Stage::Resuming(Ending::new(Verdict::Migrated, text))))
             }
-            (None, _) if tag == self.tag => Ok(over(Verdict::Skipped, format!("already at {tag}"))),
+            (None, _) if tag == self.tag => {
+                Ok(over(Verdict::Skipped, format!("already at {shown}")))
+            }
             (None, Some(why)) => {
                 let text =
                     format!("suspended by an operator ({why}): run `homing user resume` first");
@@ -94,7 +98,7 @@ impl Job {
 
     fn route(&mut self, tag: &str, placement: Placement<'_>) -> Result<Route, Step> {
         let mut backend = |id: Option<_>, of: Option<&str>| {
-            let tag = of.map_or_else(|| self.tag.clone(), str::to_owned);
+            let tag = output::tag(of.unwrap_or(&self.tag)).to_owned();
             id.ok_or_else(|| self.give_up(&format!("tag {tag} has no backend in service")))
         };
         Ok(Route {

@@ -1,6 +1,7 @@
 //! The user's home after the last copy: the new one if that has succeeded, and otherwise the old one.
 
 use super::{BY_HAND, Job, Shared, Stage, Step, UserReport, over};
+use crate::operator::display::output;
 use crate::operator::users::migrate::copy_command::Route;
 use crate::operator::users::migrate::groups::Phase;
 use crate::operator::users::migrate::link::LinkError;
@@ -63,7 +64,7 @@ impl Job {
         let now = report.placement()?;
         if now.tag != Some(&self.tag) {
             let is = now.words(false);
-            let tag = &self.tag;
+            let tag = output::tag(&self.tag);
             return Err(Step::Waits(format!(
                 "the map says {is}: the command must change it to {tag} at all proxies, unless it has the line \
                  '{REQUIRE_RECORDS}'"
@@ -109,7 +110,7 @@ impl Job {
         let old = self.note.as_ref().map_or("", |note| &note.from);
         Ok(match now.tag == Some(old) {
             true => {
-                let text = format!("{why}; the user is still at {old}");
+                let text = format!("{why}; the user is still at {}", output::tag(old));
                 self.enter(Stage::Resuming(Ending::new(ending.verdict, text)))
             }
             false => {
