@@ -14,10 +14,14 @@ mod logins;
 mod mail_client;
 mod verdict;
 
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, IsTerminal};
+use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use console::Term;
+use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
 use super::Done;
 use super::backends::logins as status;
@@ -108,16 +112,34 @@ fn password(user: &str, file: Option<&Path>) -> Result<Secret, Failure> {
         return Err(Failure::usage(what));
     }
     let prompt = format!("Password for {}: ", output::safe(user));
-    let typed = terminal
-        .write_str(&prompt)
-        .and_then(|()| terminal.read_secure_line());
-    match typed {
+    match ask_without_echo(&terminal, &prompt) {
         Ok(typed) if typed.is_empty() => Err(Failure::usage("--login: the password is empty")),
         Ok(typed) => Ok(Secret::new(typed.into_bytes())),
         Err(error) => Err(Failure::usage(format!(
             "--login: the terminal cannot be read ({error}): use --password-file FILE"
         ))),
     }
+}
+
+/// Reads a line. The echo ends before the prompt shows, so a quick answer is neither displayed nor discarded.
+fn ask_without_echo(terminal: &Term, prompt: &str) -> io::Result<String> {
+    let keyboard = match io::stdin().is_terminal() {
+        true => File::from(io::stdin().as_fd().try_clone_to_owned()?),
+        false => File::open("/dev/tty")?,
+    };
+    let original = tcgetattr(&keyboard)?;
+    let mut silent = original.clone();
+    silent.local_modes.remove(LocalModes::ECHO);
+    tcsetattr(&keyboard, OptionalActions::Flush, &silent)?;
+    let mut line = String::new();
+    let read = terminal
+        .write_str(prompt)
+        .and_then(|()| BufReader::new(&keyboard).read_line(&mut line));
+    tcsetattr(&keyboard, OptionalActions::Flush, &original)?;
+    read?;
+    terminal.write_line("")?;
+    line.truncate(line.trim_end_matches(['\r', '\n']).len());
+    Ok(line)
 }
 
 /// Credentials with the right password, and with a random one.
