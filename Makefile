@@ -4,6 +4,12 @@
 CARGO ?= cargo
 # For the program of packages: it keeps the directories of this machine out.
 PACKAGE_CARGO = CARGO="$(CARGO)" python3 dist/cargo.py
+# Cargo's profile for packages, and for the tests of the optimised program. CI takes `release`, which is built sooner.
+export HOMING_PROFILE ?= dist
+PACKAGE_BUILD = $(PACKAGE_CARGO) build --profile $(HOMING_PROFILE) --locked --bin homing
+# What the benches of the mail proxy measure, and their load.
+DIST_BUILD = $(PACKAGE_CARGO) build --profile dist --locked
+LOAD_BUILD = $(CARGO) build --release -p loadgen --bin loadgen --example mail_proxies
 # Runs a command with the compilers for ARCH.
 FOR_ARCH = $(if $(filter arm64,$(ARCH)),sh dist/for-arm64.sh,$(if $(ARCH),$(error ARCH may only be arm64)))
 # Where tests/setup.sh puts cargo-nextest and cargo-deny, if the machine has none.
@@ -33,7 +39,7 @@ OPTIMISED = test(/^process::(upgrade::sessions::ten_upgrades|tls::fatal_alerts|l
 # These take long, most of it in waiting, so neither test-driver nor test-optimised repeats them.
 WAITING = test(/::lmtp::delivery::a_(fenced_proxy|proxy_that_stood_still)_|::a_backend_that_lies_|::one_that_hides_its_/) \
     | test(/::half_close::interop::|::a_session_keeps_the_place_|::upgrade::sessions::if_the_(old|new)_process_dies_/)
-# Gives tests the release build of the program.
+# Gives tests the optimised build of the program.
 RELEASE_RUNNER = target.'cfg(target_os = \"linux\")'.runner = 'tests/with_release_build.sh'
 # Seconds for each fuzz target.
 SECONDS ?= 60
@@ -52,7 +58,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all help demo unit test test-interop test-driver test-optimised lint doc lint-scripts deny test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos old-program test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-certificates bench-sessions bench-scale bench-long-link bench-migration soak pictures screenshots site deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check
+.PHONY: all help demo unit test test-interop test-driver test-optimised lint doc lint-scripts deny test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos old-program test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-certificates bench-sessions bench-scale bench-long-link bench-migration soak pictures screenshots site pgo deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check
 
 ## Every day
 
@@ -97,8 +103,8 @@ test-interop: ## the tests with Dovecot 2.3 and 2.4, Postfix, clients and the br
 test-driver: ## the relay's tests again, by epoll
 	tests/without_io_uring.py $(NEXTEST) -E '($(BY_DRIVER)) - ($(WAITING))'
 
-test-optimised: ## some tests of whole processes, with the release build
-	$(PACKAGE_CARGO) build --release --locked --bin homing
+test-optimised: ## some tests of whole processes, with the optimised build
+	$(PACKAGE_BUILD)
 	$(NEXTEST) --config "$(RELEASE_RUNNER)" -E '($(OPTIMISED)) - ($(WAITING))'
 
 package-test: deb rpm ## the deb on fresh Debians under a real systemd, and the rpm unpacked
@@ -262,20 +268,21 @@ bench-counts: ## instructions and system calls of a login, an exchange and a loo
 # With another program, and only printed: make bench-proxy HOMING=PROGRAM
 bench-proxy: ## mail proxies side by side: twenty minutes
 	sh tests/setup.sh
-	$(CARGO) build --release --workspace $(if $(HOMING),--bin loadgen)
-	$(CARGO) build --release -p loadgen --example mail_proxies --example uring_relay
+	$(if $(HOMING),,$(DIST_BUILD) --bin homing)
+	$(DIST_BUILD) -p homing -p uring_relay --bin uring_relay
+	$(LOAD_BUILD)
 	python3 benches/proxies.py --rounds $(ROUNDS) $(if $(ONLY),--only "$(ONLY)") $(if $(HOMING),--homing "$(HOMING)")
 
 # Beside another build, and only printed: make bench-storm BESIDE=PROGRAM
 bench-storm: ## storms of logins and of handshakes: a minute
-	$(CARGO) build --release --workspace
-	$(CARGO) build --release -p loadgen --example mail_proxies
+	$(DIST_BUILD) --bin homing
+	$(LOAD_BUILD)
 	python3 benches/storms.py $(if $(BESIDE),--beside "$(BESIDE)")
 
 # A part: make bench-certificates ONLY=homing,rsa,10000. Any build: HOMING=PROGRAM, with RECORD=1 for results.md
 bench-certificates: ## 10,000 and 100,000 certificates, beside nginx and Dovecot: ten minutes, 12 GB
 	sh tests/setup.sh
-	$(if $(HOMING),,$(CARGO) build --release --bin homing)
+	$(if $(HOMING),,$(DIST_BUILD) --bin homing)
 	python3 benches/certificates.py $(if $(HOMING),--homing "$(HOMING)") $(if $(RECORD),--record) \
 	    $(if $(ONLY),--only "$(ONLY)")
 
@@ -287,18 +294,18 @@ bench-sessions: ## a million idle sessions beside 100,000, on a driver in memory
 # On a larger machine: make bench-scale SESSIONS=1000000
 bench-scale: ## 200,000 real sessions through an upgrade, a drain and a stop: an hour, 8 GB
 	sh tests/lab/guests/setup.sh bookworm-amd64
-	$(CARGO) build --release --workspace
-	$(CARGO) build --release -p loadgen --example mail_proxies
+	$(DIST_BUILD) --bin homing
+	$(LOAD_BUILD)
 	python3 benches/scale.py $(if $(SESSIONS),--sessions $(SESSIONS))
 
 # Beside another build, whose figures are only printed: make bench-long-link BESIDE=PROGRAM
 bench-long-link: ## one session over a link with a round trip of 50 ms: two minutes
-	$(CARGO) build --release --workspace
+	$(DIST_BUILD) --bin homing
 	python3 benches/long_link.py --rounds $(ROUNDS) $(if $(BESIDE),--beside "$(BESIDE)")
 
 bench-migration: ## the length of a migration's suspension, beside dsync's own second pass
 	sh tests/setup.sh
-	$(PACKAGE_CARGO) build --release --locked --bin homing
+	$(PACKAGE_BUILD)
 	HOMING_ROUNDS=20 $(CARGO) --config "$(RELEASE_RUNNER)" test --workspace --features interop --test integration -- \
 	    --nocapture homes::migration::suspension
 
@@ -322,11 +329,16 @@ screenshots: ## the dashboard's pictures in docs/images; as root
 	$(CARGO) build --release --workspace
 	python3 tests/lab/screenshot.py target/release/homing docs/images/dashboard.png
 
+pgo: ## records the profile by which packages are optimised, in dist/pgo: twenty minutes; as root
+	sh tests/setup.sh pgo
+	$(LOAD_BUILD)
+	CARGO="$(CARGO)" python3 benches/pgo.py
+
 # On amd64 for arm64, in target/packages too: make deb ARCH=arm64. That needs root, and micromamba for its Rust.
 deb: ## the Debian package, in target/packages; needs Python and debhelper
 rpm: ## the RPM package, in target/packages; needs Python and rpm
 deb rpm:
-	$(FOR_ARCH) env $(PACKAGE_CARGO) build --release --locked --bin homing
+	$(FOR_ARCH) env $(PACKAGE_BUILD)
 	$(FOR_ARCH) sh dist/package.sh $@
 
 oci: ## the container image; needs podman, buildah or docker
@@ -336,7 +348,7 @@ oci: ## the container image; needs podman, buildah or docker
 	done; echo 'make oci: podman, buildah or docker is needed' >&2; exit 1
 
 image-test: ## the container image, built and started without an engine; as root
-	$(PACKAGE_CARGO) build --release --locked --bin homing
+	$(PACKAGE_BUILD)
 	sh tests/setup.sh
 	sh tests/lab/packages/oci.sh
 

@@ -272,7 +272,7 @@ def write(text: str, idle: int) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--homing", type=pathlib.Path, default=proxy_rig.RELEASE / "homing")
+    parser.add_argument("--homing", type=pathlib.Path, default=proxy_rig.DIST / "homing")
     parser.add_argument("--only", default="", help="some of homing,nginx,dovecot and of ecdsa,rsa, and any sizes")
     parser.add_argument("--idle", type=int, default=120, help="seconds")
     parser.add_argument("--record", action="store_true", help="write results.md with other options too")

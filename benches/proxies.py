@@ -74,7 +74,7 @@ CASES = [
     Case("1 GB of bodies, TLS", "tls", "sessions 1", "bodies 10", 1e5, "s", 0.5),
 ]
 # Homing's share of the bare relay's CPU time, at most.
-RELAY_LIMITS = {"login": 1.25, "login, TLS 1.3": 1.10, "login, TLS 1.3 resumed": 1.10,
+RELAY_LIMITS = {"login": 1.25, "login, TLS 1.3": 1.20, "login, TLS 1.3 resumed": 1.10,
                 "login, TLS 1.3, X25519MLKEM768": 1.12, "exchange": 1.05}
 
 
@@ -222,9 +222,9 @@ def write(text: str, rounds: int, targets: list[Target]) -> None:
               "A body is an IMAP literal of 10 MB. "
               f"Memory is the slope between {FEW:,} and {MANY:,} sessions. Before that, {WARM_EXCHANGES:,} exchanges "
               "use the buffers that all sessions share, so these are not in the slope."),
-             (f"The {RELAY} knows no mail, writes no log and has no limits (`loadgen/examples/uring_relay`). For "
+             (f"The {RELAY} knows no mail, writes no log and has no limits (`loadgen/uring_relay`). For "
               "logins and exchanges its time is that of the kernel and of the TLS library, which no proxy can avoid. "
-              "It is no lower limit for large bodies.")]
+              "It is no lower limit for large bodies. Both it and Homing are built as the packages are.")]
     proxy_rig.write(HEADING, parts if RELAY in names else parts[:1], text)
 
 

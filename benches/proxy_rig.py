@@ -26,6 +26,8 @@ import figures
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 RESULTS = ROOT / "benches" / "results.md"
 RELEASE = ROOT / "target/release"
+# The build of the packages, which is measured. The load is an ordinary release build.
+DIST = ROOT / "target/dist"
 # Debian 13, of tests/setup.sh, with the other proxies.
 DEBIAN = pathlib.Path("/var/cache/homing/trixie")
 NET = "127.109"
@@ -73,7 +75,7 @@ def homing(program: pathlib.Path, name: str = "homing") -> Target:
 
 def add_programs(parser: argparse.ArgumentParser, load: bool = True) -> None:
     """The options that say which programs run. `load`: the bench needs the load generator."""
-    parser.add_argument("--homing", type=pathlib.Path, default=RELEASE / "homing")
+    parser.add_argument("--homing", type=pathlib.Path, default=DIST / "homing")
     parser.add_argument("--beside", type=pathlib.Path, help="another build of Homing, to compare")
     if load:
         parser.add_argument("--program", type=pathlib.Path, default=RELEASE / "examples/mail_proxies", help="the load")

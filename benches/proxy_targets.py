@@ -1,10 +1,11 @@
 """The proxies that Homing is compared with, as Debian 13 has them."""
 
 import dataclasses
+import pathlib
 import subprocess
 import sys
 
-from proxy_rig import BACKENDS, DEBIAN, RELEASE, Target
+from proxy_rig import BACKENDS, DEBIAN, DIST, Target
 
 PACKAGES = ["nginx-light", "libnginx-mod-mail", "libnginx-mod-stream", "haproxy"]
 RELAY = "bare relay"
@@ -126,9 +127,9 @@ def dovecot(backend: str, starttls_port: int | None = None) -> Target:
     return Target("dovecot", "dovecot.conf", text, ["dovecot", "-F", "-c", "{file}"])
 
 
-def relay() -> Target:
+def relay(program: pathlib.Path = DIST / "uring_relay", seconds: int = 7200) -> Target:
     """It knows no mail: what the kernel and TLS cost, which no proxy can avoid."""
-    return Target(RELAY, "none", "", [str(RELEASE / "examples/uring_relay"), "{address}:143", "{auth}:143", "7200",
+    return Target(RELAY, "none", "", [str(program), "{address}:143", "{auth}:143", str(seconds),
                                       "{address}:993", "{dir}/cert.pem", "{dir}/key.pem"], False)
 
 

@@ -277,7 +277,7 @@ def targets(directory, options):
         yield start_dovecot(directory, options.target_cpu)
     yield start_relay("null relay", options.binaries / "null_relay", directory, options.target_cpu)
     if options.uring:
-        program = options.binaries / "examples" / "uring_relay"
+        program = options.binaries / "uring_relay"
         yield start_relay("io_uring relay", program, directory, options.target_cpu)
     if options.homing:
         yield start_homing(directory, options.target_cpu, options.homing)

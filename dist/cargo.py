@@ -6,12 +6,18 @@ registry or its mirror. Here it begins with /crates, so the same source and comp
 
 cargo-auditable puts the list of crates into the program. If it is not in PATH, it is built below the target directory.
 
+With `--profile dist` the compiler optimises by the profile in dist/pgo, which `make pgo` records. It fits one compiler,
+platform and Cargo.lock, as `dist/cargo.py --pgo-inputs` prints them. Any other build goes without it, and says so.
+
 CARGO names cargo. RUSTFLAGS and CFLAGS are kept; `rustflags` in cargo's configuration is not.
 """
 
+import hashlib
 import json
+import lzma
 import os
 import pathlib
+import re
 import shlex
 import shutil
 import subprocess
@@ -21,6 +27,7 @@ ROOT = pathlib.Path(__file__).resolve().parent.parent
 CARGO = shlex.split(os.environ.get("CARGO", "cargo"))
 AUDITABLE = "cargo-auditable"
 AUDITABLE_VERSION = "0.7.7"
+PGO = ROOT / "dist/pgo"
 
 
 def output(*command: str) -> str:
@@ -37,10 +44,14 @@ def compiler() -> dict[str, str]:
     return dict(line.split(": ", 1) for line in lines[1:])
 
 
+def platform() -> str:
+    """The target triple that is built."""
+    return os.environ.get("CARGO_BUILD_TARGET") or compiler()["host"]
+
+
 def metadata() -> str:
     """The JSON of `cargo metadata` for the platform that is built. It downloads missing crates."""
-    platform = os.environ.get("CARGO_BUILD_TARGET") or compiler()["host"]
-    return output(*CARGO, "metadata", "--locked", "--format-version=1", "--filter-platform", platform)
+    return output(*CARGO, "metadata", "--locked", "--format-version=1", "--filter-platform", platform())
 
 
 def renamed() -> dict[str, str]:
@@ -66,10 +77,38 @@ def provide_auditable() -> None:
     os.environ["PATH"] += f"{os.pathsep}{root / 'bin'}"
 
 
+def pgo_inputs() -> str:
+    """What the symbols of the program depend on. A profile knows its functions by these symbols."""
+    lock = hashlib.sha256((ROOT / "Cargo.lock").read_bytes()).hexdigest()[:16]
+    return f"Rust {compiler()['release']}, {platform()}, Cargo.lock {lock}"
+
+
+def pgo_flags() -> list[str]:
+    """Unpacks the profile below the target directory, and returns the flags of rustc that use it."""
+    recorded = (PGO / "inputs.txt").read_text().strip()
+    if recorded != pgo_inputs():
+        print(f"dist/cargo.py: warning: no profile-guided optimisation: the profile is for {recorded}, and this is "
+              f"{pgo_inputs()}. `make pgo` records a new one.", file=sys.stderr)
+        return []
+    profile = lzma.decompress((PGO / "profdata.xz").read_bytes())
+    # Cargo builds again when the flags change, or when the file has been written.
+    file = pathlib.Path(json.loads(metadata())["target_directory"], f"{hashlib.sha256(profile).hexdigest()}.profdata")
+    if not file.exists() or file.read_bytes() != profile:
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_bytes(profile)
+    return [f"-Cprofile-use={file}"]
+
+
 def main() -> None:
+    if sys.argv[1:] == ["--pgo-inputs"]:
+        print(pgo_inputs())
+        return
     provide_auditable()
     encoded = os.environ.get("CARGO_ENCODED_RUSTFLAGS")
     rust = encoded.split("\x1f") if encoded else os.environ.get("RUSTFLAGS", "").split()
+    is_dist = re.search(r" --profile[ =]dist( |$)", " ".join(sys.argv))
+    if is_dist and not any("profile-generate" in flag for flag in rust):
+        rust += pgo_flags()
     c = os.environ.get("CFLAGS", "").split()
     for directory, name in sorted(renamed().items()):
         if len(directory.split()) > 1:

@@ -1,9 +1,9 @@
 #!/bin/sh
-# Packs what `dist/cargo.py build --release` has built: dist/package.sh deb|rpm [DIRECTORY]. The package ends up in
+# Packs what `dist/cargo.py build` has built: dist/package.sh deb|rpm [DIRECTORY]. The package ends up in
 # DIRECTORY, target/packages without one, and its path is printed. It replaces that of another version.
 # Needs Python, and debhelper or rpm.
 #
-#   HOMING              the program; target/release/homing without it
+#   HOMING              the program; without it that of cargo's profile HOMING_PROFILE, or target/dist/homing
 #   DEB_HOST_ARCH       with CARGO_BUILD_TARGET, as dist/for-arm64.sh sets them: a deb for that architecture
 #   SOURCE_DATE_EPOCH   the time of the package and its files; that of dist/debian/changelog without it
 set -eu
@@ -12,7 +12,7 @@ cd "$(dirname "$0")/.."
 
 kind=${1:-}
 out=${2:-target/packages}
-homing=${HOMING:-target/${CARGO_BUILD_TARGET:+$CARGO_BUILD_TARGET/}release/homing}
+homing=${HOMING:-target/${CARGO_BUILD_TARGET:+$CARGO_BUILD_TARGET/}${HOMING_PROFILE:-dist}/homing}
 architecture=${DEB_HOST_ARCH:-}
 work=target/package-$kind
 
@@ -31,9 +31,9 @@ run_homing() {
 }
 
 [ "$kind" = deb ] || [ -z "$architecture" ] || fail "only a deb can be built for another architecture"
-[ -x "$homing" ] || fail "no program in $homing: dist/cargo.py build --release"
+[ -x "$homing" ] || fail "no program in $homing: run make $kind"
 grep -qF .dep-v0 "$homing" ||
-    echo "dist/package.sh: warning: $homing has no list of its crates: build it with dist/cargo.py build --release" >&2
+    echo "dist/package.sh: warning: $homing has no list of its crates: build it with dist/cargo.py" >&2
 version=$(run_homing --version | cut -d' ' -f2)
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(date -d "$(sed -n '/^ -- /{s/.*>  //p;q}' dist/debian/changelog)" +%s)}
 export SOURCE_DATE_EPOCH

@@ -16,12 +16,16 @@ done
 # `make release-check` writes its record as it goes, and nothing is built from that.
 [ -z "$(git status --porcelain -- . ':!tests/lab/release-check.txt')" ] ||
     fail "the files would name a commit that they are not built from: commit your changes"
+[ "${HOMING_PROFILE:-dist}" = dist ] || fail "a release is built with the profile dist: unset HOMING_PROFILE"
+dist/cargo.py --pgo-inputs | cmp -s - dist/pgo/inputs.txt || fail "dist/pgo is for another build: run make pgo"
+rust=$(sed 's/^Rust \([^,]*\),.*/\1/' dist/pgo/inputs.txt)
+grep -qF "/rust:$rust-" dist/oci/Containerfile || fail "set the tag of rust in dist/oci/Containerfile to $rust"
 [ "${1:-}" != --check ] || exit 0
 
 commit=$(git rev-parse HEAD | cut -c 1-8)
-name=$(target/release/homing --version)
+name=$(target/dist/homing --version)
 version=$(echo "$name" | cut -d ' ' -f 2)
-[ "$name" = "homing $version ($commit)" ] || fail "target/release/homing is $name, not of $commit: run make release"
+[ "$name" = "homing $version ($commit)" ] || fail "target/dist/homing is $name, not of $commit: run make release"
 for key in version appVersion; do
     grep -qx "$key: $version" dist/helm/homing/Chart.yaml || fail "set $key in dist/helm/homing/Chart.yaml to $version"
 done

@@ -5,7 +5,7 @@
 # Postfix, nginx, Roundcube, chrony, PostgreSQL, OpenLDAP and CycloneDX's validator; cargo-nextest and cargo-deny, if the
 # machine has none. Safe to run again; does nothing when all is there.
 #
-#   tests/setup.sh [tools|linters|thunderbird|nfs|kubernetes|counts]
+#   tests/setup.sh [tools|linters|thunderbird|nfs|kubernetes|counts|pgo]
 #
 #   tools                  only the two programs for cargo
 #   linters                only shellcheck, ruff and mypy, for `make lint`
@@ -13,6 +13,7 @@
 #   nfs                    only what `make test-nfs` needs
 #   kubernetes             only what `make test-kubernetes` needs; micromamba must be in the PATH
 #   counts                 only what `make bench-counts` needs
+#   pgo                    only what `make pgo` needs
 #
 #   HOMING_DEBIAN_MIRROR   where debootstrap gets Debian 13 from
 set -eu
@@ -375,6 +376,11 @@ if [ "${1:-}" = counts ]; then
 	other_packages="python3 util-linux openssl build-essential strace valgrind"
 	[ -n "$(missing_packages)" ] || exit 0
 fi
+if [ "${1:-}" = pgo ]; then
+	dovecot_packages=
+	other_packages="python3 util-linux openssl llvm-$(rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')"
+	[ -n "$(missing_packages)" ] || exit 0
+fi
 [ "$(id -u)" = 0 ] || not_root
 command -v apt-get >/dev/null || fail "this needs Debian 12 (it has the last Dovecot with a director)"
 
@@ -393,7 +399,7 @@ fi
 	other_packages="python3 util-linux mount iproute2 openssl curl haproxy debootstrap debian-archive-keyring"
 packages=$(missing_packages)
 [ -z "$packages" ] || install_packages "$packages"
-case ${1:-} in thunderbird | counts) exit 0 ;; esac
+case ${1:-} in thunderbird | counts | pgo) exit 0 ;; esac
 if [ "${1:-}" = nfs ]; then
 	has_nfs || make_nfs
 	exit

@@ -25,6 +25,7 @@ MAX_MINUTES = 30
 PARTS = {
     "advisories": "make advisories",
     "ci": ".ci/run",
+    "dist": "make test-optimised package-test",
     "doc": "make doc",
     "newcomer": "make test-newcomer",
     "all-1": "make test-all PART=1/2",

@@ -2,7 +2,7 @@
 # The image of dist/oci/Containerfile, built and started. Its base images are fresh Debians, one with the Rust of this
 # machine: no registry is asked. Needs root, debootstrap, and podman and buildah, which it installs.
 #
-# The build begins with what `dist/cargo.py build --release` has left in target/, and writes elsewhere. Only the fresh Debians
+# The build begins with what `make deb` has left in target/, and writes elsewhere. Only the fresh Debians
 # are kept. With the argument `release` the image is that of `make release`, whose files are checked too.
 set -eu
 
@@ -12,7 +12,7 @@ set -eu
 cache=/var/cache/homing
 mirror=${HOMING_DEBIAN_MIRROR:-http://deb.debian.org/debian}
 # Seconds: for a step of the build, and for a start or an end.
-BUILD=1800
+BUILD=3600
 PATIENCE=60
 
 cd "$(dirname "$0")/../../.."
@@ -82,7 +82,7 @@ base() {
 # Afterwards the image `homing` is the one of the release's archive.
 release() {
     timeout --foreground "$BUILD" make release >> "$work/log" 2>&1 || fail "failed: make release"
-    released=$(target/release/homing --version)
+    released=$(target/dist/homing --version)
     version=$(echo "$released" | cut -d ' ' -f 2)
     files=target/homing-$version
     (cd "$files" && sha256sum --check SHA256SUMS) > "$work/sums" || fail "the checksums are wrong"
@@ -127,7 +127,7 @@ if ! { command -v buildah && command -v podman; } > /dev/null; then
 fi
 configure
 base debian passwd docker.io/library/debian:12-slim --cmd bash
-base rust-python build-essential,ca-certificates,python3 docker.io/library/rust:1-bookworm \
+base rust-python build-essential,ca-certificates,python3 "$(awk '/ AS build$/ { print $2 }' dist/oci/Containerfile)" \
     --env PATH=/rust/bin:/usr/sbin:/usr/bin:/sbin:/bin --env CARGO_HOME="$cargo" \
     --env CARGO_NET_OFFLINE=true --env CARGO_BUILD_BUILD_DIR=/built
 if [ "${2:-}" = release ]; then

@@ -17,7 +17,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 
 use buffers::{Buffers, GROUP};
-use io_uring::types::Fd;
+use io_uring::types::{Fd, Timespec};
 use io_uring::{IoUring, cqueue, opcode, squeue};
 use rustls::crypto::aws_lc_rs::Ticketer;
 use rustls::crypto::aws_lc_rs::kx_group::{SECP256R1, X25519, X25519MLKEM768};
@@ -32,6 +32,7 @@ const ENTRIES: u32 = 4096;
 const ACCEPT: u64 = 0;
 const RECEIVE: u64 = 1 << 32;
 const SEND: u64 = 2 << 32;
+const TIME_IS_UP: u64 = 3 << 32;
 
 /// Bytes on their way.
 enum Piece {
@@ -67,7 +68,7 @@ impl Relay {
     fn push(&mut self, entry: &squeue::Entry) -> io::Result<()> {
         loop {
             // SAFETY: what an entry points to is a provided buffer, which lives for ever, or the first of `unsent`, which
-            // stays until its completion.
+            // stays until its completion. The lifetime outlives the loop.
             if unsafe { self.ring.submission().push(entry) }.is_ok() {
                 return Ok(());
             }
@@ -295,7 +296,12 @@ fn listener(at: &str) -> io::Result<Socket> {
 }
 
 /// `listeners`: the second is for clients that speak TLS.
-fn relay(listeners: &[Socket], to: &str, config: Option<ServerConfig>) -> io::Result<()> {
+fn relay(
+    listeners: &[Socket],
+    to: &str,
+    config: Option<ServerConfig>,
+    seconds: u64,
+) -> io::Result<()> {
     let to = place(to)?;
     let ring = IoUring::builder()
         .setup_coop_taskrun()
@@ -316,11 +322,21 @@ fn relay(listeners: &[Socket], to: &str, config: Option<ServerConfig>) -> io::Re
         let entry = opcode::AcceptMulti::new(Fd(listener.as_raw_fd())).build();
         relay.push(&entry.user_data(ACCEPT | at as u64))?;
     }
+    // No alarm: a build for `make pgo` writes its counts only if it exits by itself.
+    let lifetime = Timespec::new().sec(seconds);
+    relay.push(
+        &opcode::Timeout::new(&lifetime)
+            .build()
+            .user_data(TIME_IS_UP),
+    )?;
     let mut entries = Vec::new();
     loop {
         relay.ring.submit_and_wait(1)?;
         entries.extend(relay.ring.completion());
         for entry in entries.drain(..) {
+            if entry.user_data() == TIME_IS_UP {
+                return Ok(());
+            }
             relay.completed(&entry, &to)?;
         }
         for fd in std::mem::take(&mut relay.again) {
@@ -338,13 +354,17 @@ fn run(arguments: &[&str]) -> Result<(), Box<dyn Error>> {
         }
         _ => return Err("usage: uring_relay LISTEN TO [SECONDS [TLS CERTIFICATE KEY]]".into()),
     };
-    // SAFETY: no memory is passed. The process ends when the alarm comes.
-    unsafe { libc::alarm(seconds.parse::<u32>()?.max(1)) };
+    let seconds = seconds.parse::<u64>()?.max(1);
     let mut listeners = vec![listener(listen)?];
     if let Some((at, _)) = &secure {
         listeners.push(listener(at)?);
     }
-    Ok(relay(&listeners, to, secure.map(|(_, config)| config))?)
+    Ok(relay(
+        &listeners,
+        to,
+        secure.map(|(_, config)| config),
+        seconds,
+    )?)
 }
 
 fn main() {
