@@ -264,9 +264,9 @@ bench-counts: ## instructions and system calls of a login, an exchange and a loo
 # TLS to the backends, uploads, fencing and a mixed day: make bench-proxy ONLY=site
 # The time that a proxy adds to a login at a real Dovecot: make bench-proxy ONLY=delay
 # What 9,000 sessions notice of an upgrade, in two minutes: make bench-proxy ONLY=upgrade
-# 9,000 TLS clients that connect within a second, in ten minutes: make bench-proxy ONLY=mass
+# 9,000 TLS clients that connect within a second, at 80 s a round: make bench-proxy ONLY=mass
 # With another program, and only printed: make bench-proxy HOMING=PROGRAM
-bench-proxy: ## mail proxies side by side: twenty minutes
+bench-proxy: ## mail proxies side by side: half an hour, after the build
 	sh tests/setup.sh
 	$(if $(HOMING),,$(DIST_BUILD) --bin homing)
 	$(DIST_BUILD) -p homing -p uring_relay --bin uring_relay

@@ -280,11 +280,10 @@ def main() -> None:
             if writes:
                 proxy_site.write(text, options.rounds)
         if has_homing and "mass" in cases:
-            rounds = min(options.rounds, proxy_mass.MAX_ROUNDS)
             clients = options.sessions or proxy_mass.CLIENTS
-            print(text := proxy_mass.table(builds, names, rounds, options.loadgen, clients, backends))
+            print(text := proxy_mass.table(builds, names, options.rounds, options.loadgen, clients, backends))
             if writes:
-                proxy_mass.write(text, rounds)
+                proxy_mass.write(text, options.rounds)
         if has_homing and "cores" in cases:
             print(text := proxy_cores.table(builds, options.rounds, options.program, backends))
             if writes:

@@ -17,8 +17,6 @@ from proxy_rig import Running, Target
 
 HEADING = "## A mass login"
 CLIENTS = 9000
-# A round of all proxies takes over a minute.
-MAX_ROUNDS = 6
 # Seconds after which a client gives up an attempt, before its first retry, and at most between two attempts.
 PATIENCE, BACKOFF, MAX_BACKOFF = 60, 1, 30
 # More than fit into the time limit, so that no client stays away.
