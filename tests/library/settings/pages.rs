@@ -1,6 +1,6 @@
 //! The settings that the pages show: each block loads when it is pasted as its first line says.
 //!
-//! docs/start/one-proxy.md explains these first lines to the reader.
+//! docs/start/one-proxy.md explains these first lines.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ const WHOLE_FILE: &str = "# /etc/homing/homing.toml";
 const ABOVE_THE_TABLES: &str = "# above the first table";
 const RING_PAGE: &str = "docs/start/three-proxies.md";
 
-/// The files that a reader may have, each with its origin.
+/// The configuration files that an operator may have, each with its origin.
 fn readers_files() -> [(&'static str, String); 3] {
     let of_page = |page: &'static str| (page, manual::block(page, "toml", WHOLE_FILE));
     [
