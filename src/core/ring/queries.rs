@@ -88,7 +88,9 @@ impl Queries {
         }
         let may_read = |member| {
             !mesh.has_connection(|peer| {
-                peer.member() == Some(member) && !peer.knows(RingLevel::QUERY)
+                peer.member() == Some(member)
+                    && !peer.awaits_version()
+                    && !peer.knows(RingLevel::QUERY)
             })
         };
         let members = mesh

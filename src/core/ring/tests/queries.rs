@@ -30,6 +30,15 @@ fn a_proxy_that_cannot_read_a_query_gets_none_and_is_named() {
 }
 
 #[test]
+fn a_proxy_whose_version_is_still_unknown_is_not_called_old() {
+    let mut s = Scripted::started(&Setup::default());
+    s.reached(33);
+    s.input(Input::Query(QueryInput::Ask(7, b"who")));
+    let proxies = vec![(d(31), true), (d(32), true), (d(33), true)];
+    assert_eq!(s.queries[0], QueryEvent::Sent(7, proxies));
+}
+
+#[test]
 fn a_query_is_followed_once_and_answers_go_back_its_way() {
     let (mut s, left, right) = ring_with_right(RingLevel::QUERY);
     s.say(left, &from("QUERY", 31, 7, "63\twho"));
