@@ -7,8 +7,10 @@
 //! | `source` | the files of one pair of the settings |
 //! | `notifier` | inotify, for patterns that match many files |
 //! | `watches` | the path of each watch |
+//! | `large_folders` | watches that spare sessions a pause |
 
 mod feed;
+mod large_folders;
 mod notifier;
 mod source;
 mod watches;

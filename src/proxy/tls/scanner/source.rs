@@ -17,9 +17,10 @@ use homing_os::clock;
 use homing_os::files::FileIdentity;
 use homing_os::wiping_allocator::release_free_memory;
 use homing_settings::Certificate;
-use nix::sys::inotify::WatchDescriptor;
+use nix::sys::inotify::{Inotify, WatchDescriptor};
 
 use super::feed::{FeedWriter, Stamp};
+use super::large_folders;
 use super::notifier::Notifier;
 use crate::tls::certificate_files::{Content, FEW, MAX_FOUND, PatternFault, are_few};
 use crate::tls::certificate_pattern::{Found, Pattern, is_absent, strip_root};
@@ -60,6 +61,8 @@ pub(super) struct Source {
     /// Folders without a watch, in which certificates may appear.
     polled_folders: BTreeMap<Rc<Path>, Stamp>,
     notifier: Notifier,
+    /// See [`large_folders`].
+    lasting_watches: Option<Inotify>,
     /// A mount or a new link can put another folder at the pattern's root, of which inotify says nothing.
     root: Option<FileIdentity>,
     has_read_all: bool,
@@ -78,6 +81,7 @@ impl Source {
             known: BTreeMap::new(),
             polled_folders: BTreeMap::new(),
             notifier: Notifier::default(),
+            lasting_watches: None,
             root: None,
             has_read_all: false,
             is_over_limit: false,
@@ -157,7 +161,14 @@ impl Source {
         }
         // A tree that is built at once has full nodes, and so half the size.
         self.known = BTreeMap::from_iter(all);
+        self.watch_large_folders(pattern);
         Ok(())
+    }
+
+    /// Call it while the previous scanner or notifier still has its watches.
+    fn watch_large_folders(&mut self, pattern: &Pattern) {
+        let certs = self.known.keys().map(Rc::as_ref);
+        self.lasting_watches = large_folders::watch(pattern.root(), certs);
     }
 
     fn search_all(
@@ -170,6 +181,7 @@ impl Source {
             known.target = None;
         }
         self.is_over_limit = false;
+        self.watch_large_folders(pattern);
         if are_few(std::slice::from_ref(&self.configured)) {
             self.notifier = Notifier::default();
             self.next_search = now;
