@@ -483,7 +483,7 @@ declare_settings! {
     state_interval: Duration = "60 s", Live, range(0, 86_400);
 
     /// Unix user to become when started as root. Empty: stay; with a listener for mail clients homing or nobody.
-    /// A process that has left root cannot change it by an upgrade: restart it.
+    /// An upgrade can change it only while the process is still root.
     user: Option<String> = "", Restart;
 
     /// Unix group to become when started as root. Empty: the user's.

@@ -373,7 +373,8 @@ fn permission_warnings(subject: &Subject<'_>) -> Vec<String> {
 
 /// For `homing check`: a warning if `who` cannot write the state folder, and no systemd unit will hand it over.
 ///
-/// [`find`] exempts the unit's folder, which is root's until the unit's first start.
+/// [`find`] exempts the unit's folder, which is root's until the unit's first start. This is only a warning, since
+/// the check may run where the unit does not, as in the build of an image.
 pub fn state_folder_warning(settings: &Config, who: &Account) -> Option<String> {
     let has_unit = |prefix: &&str| {
         Path::new(prefix)
