@@ -84,7 +84,7 @@ def pgo_inputs() -> str:
 
 
 def pgo_flags() -> list[str]:
-    """Unpacks the profile below the target directory, and returns the flags of rustc that use it."""
+    """Unpacks the profile into cargo's build directory, and returns the flags of rustc that use it."""
     recorded = (PGO / "inputs.txt").read_text().strip()
     if recorded != pgo_inputs():
         print(f"dist/cargo.py: warning: no profile-guided optimisation: the profile is for {recorded}, and this is "
@@ -92,7 +92,7 @@ def pgo_flags() -> list[str]:
         return []
     profile = lzma.decompress((PGO / "profdata.xz").read_bytes())
     # Cargo builds again when the flags change, or when the file has been written.
-    file = pathlib.Path(json.loads(metadata())["target_directory"], f"{hashlib.sha256(profile).hexdigest()}.profdata")
+    file = pathlib.Path(json.loads(metadata())["build_directory"], f"{hashlib.sha256(profile).hexdigest()}.profdata")
     if not file.exists() or file.read_bytes() != profile:
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_bytes(profile)

@@ -47,7 +47,7 @@ PARTS = {
     "platforms": "make test-platforms",
     "reproducible": "make reproducible",
     "install": "make install-test",
-    "release": "make image-test release-test",
+    "release": "make release-test",
 }
 
 

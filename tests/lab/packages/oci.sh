@@ -34,7 +34,7 @@ fail() {
 }
 
 # Where podman and buildah keep images, and what podman lets the build see. Cargo takes what is built already only
-# where its own directory has the same name.
+# where its own directory and the compiler's profile have the same paths.
 configure() {
     cargo=${CARGO_HOME:-$HOME/.cargo}
     cat > "$work/storage.conf" << END
@@ -45,7 +45,7 @@ runroot = "$work/run"
 END
     cat > "$work/containers.conf" << END
 [containers]
-volumes = ["$PWD/target:/built:O", "$(rustc --print sysroot):/rust:ro", "$cargo:$cargo:O"]
+volumes = ["$PWD/target:$PWD/target:O", "$(rustc --print sysroot):/rust:ro", "$cargo:$cargo:O"]
 [engine]
 cgroup_manager = "cgroupfs"
 events_logger = "none"
@@ -129,7 +129,7 @@ configure
 base debian passwd docker.io/library/debian:12-slim --cmd bash
 base rust-python build-essential,ca-certificates,python3 "$(awk '/ AS build$/ { print $2 }' dist/oci/Containerfile)" \
     --env PATH=/rust/bin:/usr/sbin:/usr/bin:/sbin:/bin --env CARGO_HOME="$cargo" \
-    --env CARGO_NET_OFFLINE=true --env CARGO_BUILD_BUILD_DIR=/built
+    --env CARGO_NET_OFFLINE=true --env CARGO_BUILD_BUILD_DIR="$PWD/target"
 if [ "${2:-}" = release ]; then
     release
 else
