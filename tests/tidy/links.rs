@@ -1,11 +1,10 @@
 //! Each link that the program prints, or that a shipped file carries, leads to a page. So do those of releases.
 
 use std::fs;
-use std::path::{Path, PathBuf};
 
 use homing_kit::manual;
 
-use super::{files, say};
+use super::{all_files, files, say};
 
 /// The table of former paths, from which the site makes its redirects.
 pub(super) const MOVED: &str = "docs/moved.md";
@@ -62,19 +61,10 @@ fn links(text: &str) -> Vec<String> {
     found
 }
 
-fn all_files(path: &Path) -> Vec<PathBuf> {
-    match fs::read_dir(path) {
-        Ok(entries) => entries
-            .flat_map(|entry| all_files(&entry.unwrap().path()))
-            .collect(),
-        Err(_) => vec![path.to_owned()],
-    }
-}
-
 #[test]
 fn links_of_the_program_and_of_shipped_files_lead_to_a_page() {
     let (mut faults, mut count) = (Vec::new(), 0);
-    let shipped = all_files(&manual::repository().join("dist"));
+    let shipped = all_files("dist");
     let sources = ["rs", "js", "html"].map(|ending| files("src", ending));
     for path in sources.into_iter().flatten().chain(shipped) {
         let text = fs::read_to_string(&path).unwrap_or_default();

@@ -11,7 +11,7 @@ mod manual;
 mod older_names;
 mod words;
 
-fn files(below: &str, ending: &str) -> Vec<PathBuf> {
+fn all_files(below: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut folders = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join(below)];
     while let Some(folder) = folders.pop() {
@@ -19,11 +19,17 @@ fn files(below: &str, ending: &str) -> Vec<PathBuf> {
             let path = entry.unwrap().path();
             if path.is_dir() && !path.ends_with("target") {
                 folders.push(path);
-            } else if path.extension().is_some_and(|own| own == ending) {
+            } else if path.is_file() {
                 found.push(path);
             }
         }
     }
+    found
+}
+
+fn files(below: &str, ending: &str) -> Vec<PathBuf> {
+    let mut found = all_files(below);
+    found.retain(|path| path.extension().is_some_and(|own| own == ending));
     assert!(!found.is_empty(), "nothing to check in {below}");
     found
 }
