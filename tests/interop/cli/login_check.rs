@@ -55,7 +55,7 @@ fn check(tier: &Tier<Dovecot>, password: &str, options: &[&str]) -> (i32, String
     command.args(["check", "--login", USER]).args(options);
     command.arg("--password-file").arg(file);
     command.arg("-c").arg(tier.proxies[0].site.config());
-    let (status, output, errors) = run(command, tier.site.path());
+    let (status, output, errors) = run(command);
     let said = output + &errors;
     assert!(!said.contains(password), "{said}");
     (status, said)

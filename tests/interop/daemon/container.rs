@@ -164,7 +164,7 @@ impl Pod {
         command.args(words.split(' '));
         command.args(["-c", "/run/config/homing.toml"]);
         self.environment(&mut command);
-        let (status, out, error) = run(command, &homing.site.path(""));
+        let (status, out, error) = run(command);
         assert_eq!(status, 0, "{words}: {out}{error}");
         out
     }
@@ -312,7 +312,7 @@ fn check(site: &Site, flags: &[&str], variables: &[(&str, &str)]) -> (i32, Strin
     let mut command = Command::new(PROGRAM);
     command.arg("check").arg(site.config()).args(flags);
     command.envs(variables.iter().copied());
-    let (status, out, error) = run(command, &site.path(""));
+    let (status, out, error) = run(command);
     (status, out + &error)
 }
 

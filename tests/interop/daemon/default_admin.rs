@@ -48,7 +48,7 @@ fn status(site: &Site, is_named: bool) -> String {
     if is_named {
         command.arg("-c").arg(site.config());
     }
-    let (_, out, error) = run(command, &site.path(""));
+    let (_, out, error) = run(command);
     out + &error
 }
 

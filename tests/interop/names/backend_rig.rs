@@ -147,7 +147,7 @@ impl World {
 
     /// Runs a program that asks the name server. Returns its exit status and all its output, which must have no id.
     pub fn run(&self, command: &Command) -> (i32, String) {
-        let (status, output, errors) = run(self.dns.resolving(command), self.site.path());
+        let (status, output, errors) = run(self.dns.resolving(command));
         (status, without_ids(output + &errors))
     }
 

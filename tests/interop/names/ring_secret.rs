@@ -29,7 +29,7 @@ fn a_rolling_restart_keeps_the_ring_and_the_comment_admits_nobody() {
     assert!(why.contains("line 1 is a comment"), "{why}");
     let site = tier.site(2).set("director_name", "'proxy-2'");
     site.write();
-    let (status, _, errors) = run(tier.dns.resolving(&site.command()), &site.path(""));
+    let (status, _, errors) = run(tier.dns.resolving(&site.command()));
     assert_eq!(status, 78, "{errors}");
     assert!(errors.contains("move the comments below"), "{errors}");
 

@@ -106,7 +106,7 @@ fn check(site: &Site) -> (i32, String) {
     let mut command = Command::new(PROGRAM);
     command.args(["check", "--can-start", "--config"]);
     command.arg(site.config());
-    let (status, out, error) = run(command, &site.path(""));
+    let (status, out, error) = run(command);
     (status, out + &error)
 }
 

@@ -164,7 +164,7 @@ fn assert_warns_of_the_crl(homing: &Homing) {
     assert!(json.contains("Partly: certificate revocation"), "{json}");
     let mut check = Command::new(PROGRAM);
     check.arg("check").arg(homing.site.config());
-    let (_, out, error) = run(check, &homing.site.path(""));
+    let (_, out, error) = run(check);
     assert!(out.contains(&warning), "{out}{error}");
 }
 

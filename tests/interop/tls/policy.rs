@@ -113,7 +113,7 @@ fn openssl_gets_only_what_the_policy_leaves() {
         site.write();
         let mut command = Command::new(PROGRAM);
         command.arg("check").arg("--config").arg(site.config());
-        let (status, out, error) = run(command, &site.path(""));
+        let (status, out, error) = run(command);
         let said = out + &error;
         assert!(status != 0 && said.contains(what), "{said}");
     }

@@ -91,7 +91,7 @@ fn a_session_resumes_at_another_proxy_while_the_secret_is_replaced() {
     let check = |what: &str| {
         let mut command = Command::new(PROGRAM);
         command.arg("check").arg("--config").arg(site.config());
-        let (status, out, error) = run(command, &site.path(""));
+        let (status, out, error) = run(command);
         let said = out + &error;
         let is_clear = said.contains(what) && said.contains("openssl rand -hex 32");
         assert!(

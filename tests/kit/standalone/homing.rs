@@ -5,7 +5,7 @@ use std::fs::{File, Permissions};
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
@@ -451,9 +451,10 @@ pub fn wait_end(child: &mut Child) -> ExitStatus {
     panic!("did not end within {SOON:?}");
 }
 
-/// Runs a command that should end by itself; its exit status and what it said.
-pub fn run(mut command: Command, dir: &Path) -> (i32, String, String) {
-    let (out, err) = (dir.join("stdout"), dir.join("stderr"));
+/// Runs a command that should end by itself; its exit status and what it said. Several may run at once.
+pub fn run(mut command: Command) -> (i32, String, String) {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let (out, err) = (dir.path().join("stdout"), dir.path().join("stderr"));
     // Without `end_with_us`, which would cost a fork of the whole test program for each command.
     let mut child = command
         .stdin(Stdio::null())

@@ -110,8 +110,7 @@ impl<B, P: Proxy> Tier<B, P> {
 
     /// Runs a command, and returns its exit status, its output and its errors. Several may run at once.
     pub fn run(&self, proxy: usize, words: &[&str]) -> (i32, String, String) {
-        let outputs = tempfile::tempdir().expect("a temporary directory");
-        run(self.command(proxy, words), outputs.path())
+        run(self.command(proxy, words))
     }
 
     /// Runs a command that must succeed, and returns its output followed by its warnings.

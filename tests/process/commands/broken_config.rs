@@ -14,7 +14,7 @@ fn by_file(site: &Site, line: &str) -> (i32, String, String) {
     let mut command = Command::new(PROGRAM);
     command.args(line.split(' ')).arg("-c").arg(site.config());
     command.env("HOMING_ADMIN_SOCKET", site.path("admin"));
-    run(command, &site.path(""))
+    run(command)
 }
 
 #[test]

@@ -190,7 +190,7 @@ fn a_backend_that_hangs_up_counts_unless_the_client_can_have_caused_it() {
 #[test]
 fn the_check_says_unknown_without_a_proxy() {
     let site = Site::new();
-    let check = |words: &[&str]| run(site.admin_command(words), &site.path(""));
+    let check = |words: &[&str]| run(site.admin_command(words));
     let (status, line, _) = check(&["status", "--check"]);
     assert_eq!(status, 3);
     assert!(line.starts_with("Unknown: cannot connect to "), "{line}");

@@ -14,7 +14,7 @@ fn check(site: &Site, more: &[&str]) -> (i32, String, String) {
     let mut command = Command::new(PROGRAM);
     command.arg("check").arg("--config").arg(site.config());
     command.args(more);
-    run(command, &site.path(""))
+    run(command)
 }
 
 /// Both find this fault, and neither needs the other's help.
@@ -22,7 +22,7 @@ fn check(site: &Site, more: &[&str]) -> (i32, String, String) {
 fn both_refuse(site: &Site, fault: &str) {
     let (status, out, err) = check(site, &["--can-start"]);
     assert_eq!((status, err.contains(fault)), (78, true), "{out}{err}");
-    let (status, _, err) = run(site.command(), &site.path(""));
+    let (status, _, err) = run(site.command());
     assert!(status != 0 && err.contains(fault), "{status}: {err}");
     assert!(!err.contains("ready:"), "{err}");
 }
@@ -289,7 +289,7 @@ mod interop {
         let script = "ip link set lo up && echo 1 > /proc/sys/net/ipv4/ip_nonlocal_bind && exec \"$0\" check -c \"$1\"";
         command.args(["--net", "sh", "-c", script, PROGRAM]);
         command.arg(site.config());
-        let (status, out, err) = run(command, &site.path(""));
+        let (status, out, err) = run(command);
         assert_eq!(status, 0, "{out}{err}");
     }
 }

@@ -15,7 +15,7 @@ const CONFIG: i32 = 78;
 
 /// Runs it and returns the one sentence that it ends with.
 fn refusal(site: &Site, command: Command, expected: i32) -> String {
-    let (status, _, err) = run(command, &site.path(""));
+    let (status, _, err) = run(command);
     assert_eq!(status, expected, "{err}");
     let said: Vec<&str> = err
         .lines()
@@ -131,7 +131,7 @@ fn a_path_that_no_socket_address_can_hold() {
         ),
     ] {
         std::fs::write(site.config(), text).unwrap();
-        let (status, _, err) = run(site.command(), &site.path(""));
+        let (status, _, err) = run(site.command());
         assert_eq!(status, CONFIG, "{name}: {err}");
         assert!(err.contains("107") && err.contains(name), "{name}: {err}");
     }
@@ -210,7 +210,7 @@ mod interop {
         std::fs::set_permissions(site.path(""), PermissionsExt::from_mode(0o755)).unwrap();
         let mut command = site.command();
         command.uid(65534).gid(65534);
-        let (status, _, err) = run(command, &site.path(""));
+        let (status, _, err) = run(command);
         assert!([ENVIRONMENT, CONFIG].contains(&status), "{status} {err}");
         let sentences = err.lines().filter(|line| line.starts_with("homing: "));
         let said: Vec<&str> = sentences.collect();

@@ -63,7 +63,7 @@ fn text_has_the_session_too() {
 fn an_unknown_format_is_refused() {
     let site = Site::new().set("log_format", "\"xml\"");
     site.write();
-    let (status, _, err) = run(site.command(), &site.path(""));
+    let (status, _, err) = run(site.command());
     assert_eq!(status, 78, "{err}");
     assert!(err.contains("log_format: Unknown value 'xml'"), "{err}");
     assert!(err.contains("auto, plain, json or journal"), "{err}");

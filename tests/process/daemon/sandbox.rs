@@ -176,7 +176,7 @@ fn tests_run_under_the_watch_and_a_process_outside_it_aborts_at_a_refusal() {
     let mut command = probing(&site);
     command.env("HOMING_SANDBOX_PROBE", "watched");
     command.env_remove("HOMING_SANDBOX_REFUSALS");
-    let (status, _, log) = run(command, &site.path(""));
+    let (status, _, log) = run(command);
     assert_eq!(status, -libc::SIGABRT, "{log}");
     assert!(log.contains("the sandbox has refused to open"), "{log}");
 }

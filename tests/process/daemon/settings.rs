@@ -14,13 +14,13 @@ const CONFIG: i32 = 78;
 fn check(site: &Site) -> (i32, String, String) {
     let mut command = Command::new(PROGRAM);
     command.arg("check").arg("--config").arg(site.config());
-    run(command, &site.path(""))
+    run(command)
 }
 
 /// `homing run` with this file refuses; what it says.
 fn refused(site: &Site, text: &str) -> String {
     std::fs::write(site.config(), text).unwrap();
-    let (status, _, err) = run(site.command(), &site.path(""));
+    let (status, _, err) = run(site.command());
     assert_eq!(status, CONFIG, "{err}");
     err
 }

@@ -63,7 +63,7 @@ fn written(homing: &Homing) {
 fn shown(homing: &Homing) -> serde_json::Value {
     let mut command = Command::new(PROGRAM);
     command.arg("state").arg("--json").arg(state_file(homing));
-    let (code, out, said) = run(command, &homing.site.path(""));
+    let (code, out, said) = run(command);
     assert_eq!(code, 0, "{said}");
     serde_json::from_str(&out).unwrap()
 }

@@ -162,7 +162,7 @@ fn lost_records_stop_logins_until_a_backup_is_restored() {
     let bytes = fs::read(file(&tier, 0)).unwrap();
     fs::write(file(&tier, 0), &bytes[..bytes.len() - 1]).unwrap();
     let site = &tier.proxies[0].site;
-    let (status, _, error) = homing_kit::standalone::homing::run(site.command(), &site.path(""));
+    let (status, _, error) = homing_kit::standalone::homing::run(site.command());
     assert!(
         status == 78 && error.contains("state.homes: it is damaged or truncated"),
         "{status}: {error}"

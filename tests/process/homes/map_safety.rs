@@ -36,7 +36,7 @@ fn a_start_refuses_the_map_that_a_reload_has_refused_and_a_reload_names_changed_
     tier.expect(&["user-map", "--reload"], 75, "truncated export");
     tier.proxies[0].kill();
     let site = &tier.proxies[0].site;
-    let (status, _, error) = run(site.command(), &site.path(""));
+    let (status, _, error) = run(site.command());
     assert!(
         status == 78 && error.contains("a reload has rejected this map"),
         "{status}: {error}"

@@ -117,7 +117,7 @@ impl TwoTags {
             .env("PATH", format!("{programs}:{TOOLS}:/usr/bin:/bin"))
             .env("HOMING_ADMIN_SOCKET", site.path("admin"))
             .envs(environment.iter().cloned());
-        let (status, out, error) = run(command, &self.path(""));
+        let (status, out, error) = run(command);
         (status == 0).then_some(out).ok_or(error)
     }
 
@@ -239,7 +239,7 @@ fn without_state_path_or_map_nobody_is_suspended_or_migrated() {
     tier.expect(&["user-map", "--reload"], 75, &reason);
     tier.proxies[0].kill();
     let site = &tier.proxies[0].site;
-    let (status, _, error) = run(site.command(), &site.path(""));
+    let (status, _, error) = run(site.command());
     assert!(
         status == 78 && error.contains("a reload has rejected this map"),
         "{error}"

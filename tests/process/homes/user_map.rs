@@ -46,7 +46,7 @@ pub fn check(site: &Site, flags: &[&str]) -> (i32, String) {
     site.write();
     let mut command = Command::new(PROGRAM);
     command.arg("check").args(flags).arg(site.config());
-    let (status, out, error) = run(command, &site.path(""));
+    let (status, out, error) = run(command);
     (status, out + &error)
 }
 
@@ -223,7 +223,7 @@ fn check_and_start_name_a_wrong_line() {
         use_file(&mut site, "users", text);
         let (code, said) = check(&site, &["--can-start"]);
         assert!(code == 78 && said.contains(fault), "{said}");
-        let (code, _, said) = run(site.command(), &site.path(""));
+        let (code, _, said) = run(site.command());
         assert!(code == 78 && said.contains(fault), "{said}");
     }
 }

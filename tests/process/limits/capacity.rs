@@ -39,7 +39,7 @@ fn cores_that_exceed_a_memory_cap_fail_the_check_and_the_start() {
         let mut command = Command::new("prlimit");
         command.args(["--data=134217728", PROGRAM]).args(words);
         command.arg("-c").arg(site.path("homing.toml"));
-        let (status, out, error) = run(command, &site.path(""));
+        let (status, out, error) = run(command);
         let remedy = "64 serving cores need 202 MiB of memory, and the cap is 128 MiB: set cores = 18, or raise MemoryMax=";
         assert!(status != 0 && error.contains(remedy), "{out}{error}");
     }
@@ -81,7 +81,7 @@ mod interop {
             let mut command = Command::new("unshare");
             command.args(["--net", "sh", "-c", script, sysctl, PROGRAM]);
             command.arg(site.path("homing.toml"));
-            run(command, &site.path(""))
+            run(command)
         };
         let (status, out, error) = check("net.ipv4.ip_local_port_range = 40000 40999");
         assert_eq!(status, 78, "{out}{error}");

@@ -72,7 +72,7 @@ fn a_backend_that_does_not_trust_the_proxy_is_named_with_the_line_to_add() {
     let site = &stage.homing.site;
     let mut check = Command::new(PROGRAM);
     check.arg("check").arg("--config").arg(site.config());
-    let (status, said, error) = run(check, &site.path(""));
+    let (status, said, error) = run(check);
     assert_eq!(status, 0, "{error}");
     let remarks: Vec<&str> = said.lines().filter(|it| it.contains(" trust ")).collect();
     let [distrust, unknown] = remarks[..] else {

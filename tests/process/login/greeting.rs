@@ -57,7 +57,7 @@ fn a_greeting_that_is_no_plain_text_is_refused() {
         site.write();
         let mut command = Command::new(PROGRAM);
         command.arg("check").arg(site.config());
-        let (status, _, said) = run(command, &site.path(""));
+        let (status, _, said) = run(command);
         assert!(
             status == 78 && said.contains("printable ASCII"),
             "{text}: {said}"

@@ -148,7 +148,7 @@ fn keys_of_a_listener_that_cannot_work_are_refused() {
         site.write();
         let mut command = Command::new(PROGRAM);
         command.arg("check").arg(site.config());
-        let (status, _, said) = run(command, &site.path(""));
+        let (status, _, said) = run(command);
         assert!(status == 78 && said.contains(expected), "{text}: {said}");
     }
 }

@@ -103,7 +103,7 @@ fn clean_frees_writers_that_wait_for_killed_processes() {
     assert!(!writer.is_finished(), "it waits for a reader");
     let mut clean = Command::new(PROGRAM);
     clean.arg("clean").arg("--config").arg(homing.site.config());
-    let (status, _, said) = run(clean, &homing.site.path(""));
+    let (status, _, said) = run(clean);
     assert_eq!(status, 0, "{said}");
     wait_until("the writer goes on", || writer.is_finished());
     for name in [

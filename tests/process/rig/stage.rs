@@ -73,7 +73,7 @@ impl Ground {
 
 /// An operator's command; its exit status, and what it says. Only with [`lone`].
 pub fn order(site: &Site, words: &[&str]) -> (i32, String) {
-    let (status, out, error) = run(site.admin_command(words), &site.path(""));
+    let (status, out, error) = run(site.admin_command(words));
     (status, out + &error)
 }
 

@@ -116,7 +116,7 @@ fn the_patterns_of_the_manual_fit_each_acme_client() {
     let site = &stage.homing.site;
     let mut check = Command::new(PROGRAM);
     check.arg("check").arg("--config").arg(site.config());
-    let (status, out, said) = run(check, root.path());
+    let (status, out, said) = run(check);
     assert_eq!(status, 0, "{out}{said}");
 }
 

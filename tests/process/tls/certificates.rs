@@ -71,7 +71,7 @@ fn a_certificate_without_its_key_is_named() {
         site.write();
         let mut command = Command::new(PROGRAM);
         command.arg("check").arg("--config").arg(site.config());
-        run(command, &site.path(""))
+        run(command)
     };
     let (status, _, said) = check(&site);
     let fault = "pop.example.org/privkey.pem: it is not the key of ";

@@ -277,7 +277,7 @@ fn check_looks_into_the_files() {
         site.write();
         let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_homing"));
         command.arg("check").arg("--config").arg(site.config());
-        let result = run(command, &site.path(""));
+        let result = run(command);
         (site, result)
     };
     let (_, good) = check(&authority.give(own));
@@ -290,7 +290,7 @@ fn check_looks_into_the_files() {
     let (cert, _) = authority.give(own);
     let (_, key) = authority.give(own);
     let (site, (code, _, err)) = check(&(cert, key));
-    let (start, _, said) = run(site.command(), &site.path(""));
+    let (start, _, said) = run(site.command());
     assert_eq!((code, start), (78, 78), "{err}{said}");
     assert!(!site.path("login-socket").exists());
     for text in [err, said] {

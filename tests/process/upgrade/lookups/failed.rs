@@ -100,7 +100,7 @@ fn the_option_is_refused_by_hand() {
         .arg("--take-over")
         .arg("--config")
         .arg(site.config());
-    let (status, _, said) = homing_kit::standalone::homing::run(command, &site.path(""));
+    let (status, _, said) = homing_kit::standalone::homing::run(command);
     assert_eq!(status, 64, "{said}");
     assert!(said.contains("for a running proxy"), "{said}");
 }
