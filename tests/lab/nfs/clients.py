@@ -53,6 +53,11 @@ class User:
         self._stop = threading.Event()
         self._clients: list[Future[None]] = []
 
+    def create_mailbox(self) -> None:
+        """Sessions that create one mailbox at the same time can deadlock in Dovecot, even on one backend."""
+        with Session(self._servers[0], self.name) as session:
+            session.logout()
+
     def invite(self, guest: str) -> None:
         """Shares the mailbox with a guest. The guests take the place of the owner's second writer."""
         with Session(self._servers[0], self.name) as session:

@@ -40,6 +40,10 @@ class Tier:
         with self._arrival():
             self._move_users()
             for user in self._users:
+                try:
+                    user.create_mailbox()
+                except FAILURES as failure:
+                    raise Void(f"{user.name} cannot create its mailbox: {failure}") from failure
                 user.start()
 
     def move(self) -> None:

@@ -19,9 +19,9 @@ HARMLESS = re.compile(r"Warning: (Killed with signal 15|Time moved forwards) ")
 # A move of the owner has closed the connection of a guest's backend, which has no file of the mailbox open.
 GUEST_DISCONNECTED = re.compile(r"-guest\d@.*imapc.*(Server disconnected unexpectedly|Disconnected from server)")
 KICKED = re.compile(r"\((\d+)\): Warning: Killed with signal 15 ")
-# Dovecot logs a signal in its main loop. A process whose FETCH the signal has failed may end before that, so its kick
-# is not in the log. The alarm of a lock's timeout is no such signal: Dovecot logs it as "Timed out".
-INTERRUPTED_FETCH = re.compile(r"<(\d+)>: Info: Disconnected: FETCH failed: .*: Interrupted system call")
+# Dovecot logs a signal in its main loop. A process whose connection is closed, or whose FETCH the signal has failed,
+# may end before that, so its kick is not in the log. The alarm of a lock's timeout is logged as "Timed out".
+ENDED_FIRST = re.compile(r"<(\d+)>: Info: Disconnected: (?:Connection closed|FETCH failed: .*Interrupted system call)")
 # The signal of a kick ends a wait for a lock. The process has not got the lock, so it has written nothing.
 INTERRUPTED_WAIT = re.compile(r"<(\d+)>: Error: .*(F_SETLKW|wait_lock).*: Interrupted system call$")
 
@@ -85,7 +85,7 @@ class Judge:
 
 def problems_in(log: str) -> list[str]:
     """The errors and warnings in the log of one backend."""
-    signalled = {*KICKED.findall(log), *INTERRUPTED_FETCH.findall(log)}
+    signalled = {*KICKED.findall(log), *ENDED_FIRST.findall(log)}
 
     def is_excused(line: str) -> bool:
         wait = INTERRUPTED_WAIT.search(line)

@@ -71,6 +71,9 @@ class Session:
         # Dovecot reports a failure of imapc's connection by an untagged NO, before its OK.
         if (warning := self._imap.response("NO")[1][0]) is not None:
             raise imaplib.IMAP4.error(f"* NO {warning!r}")
+        # While imapc reconnects, it can also answer OK without having sent the command.
+        if self._folder != "INBOX" and uid in self.uids():
+            raise imaplib.IMAP4.error(f"imapc has not expunged UID {uid}")
 
     def read(self, uids: str) -> set[Sighting]:
         """Fetches a set of UIDs, which marks the mails as seen. Returns those whose text is intact."""
