@@ -22,6 +22,12 @@ impl Relay {
         self.extras.as_mut()?.probe.as_mut()
     }
 
+    /// Whether the only open command is a probe's. No client waits for it, so the session may outlast a network outage
+    /// as any idle one does.
+    pub(super) fn awaits_only_probe(&self) -> bool {
+        self.probe().is_some_and(|probe| !probe.is_passive()) && self.scanner.is_at_rest()
+    }
+
     /// Begins a probe, if the session is at `backend`, goes on, and has no command of an earlier probe open.
     pub fn begin_probe(
         &mut self,

@@ -249,7 +249,7 @@ impl Relay {
         let live = self.entered.live();
         self.delivery
             .keep_alive_if_lasting(&self.client.stream, &self.backend, live, context);
-        if self.delivery.has_timed_out(&self.backend, live, context) {
+        if self.delivery.has_timed_out(&self.backend, live, context) && !self.awaits_only_probe() {
             return self.end_for_silent_backend(context);
         }
         self.pass_half_close(context)?;
