@@ -59,6 +59,10 @@ impl ServerCertificate {
         self.not_before <= now && now < self.expires
     }
 
+    pub(super) fn lacks_issuer(&self) -> bool {
+        self.issuers.missing.is_some()
+    }
+
     pub(super) fn defect(&self, now: Wall) -> Option<CertificateDefect> {
         if self.expires <= now {
             return Some(CertificateDefect::Expired {

@@ -184,7 +184,7 @@ impl CertificateSet {
     fn named<'s, 'n>(
         &'s self,
         server: &'n str,
-    ) -> impl Iterator<Item = &'s Arc<ServerCertificate>> + use<'s, 'n> {
+    ) -> impl Iterator<Item = &'s Arc<ServerCertificate>> + Clone + use<'s, 'n> {
         let domain = server.find('.').map_or("", |at| &server[at..]);
         let names = [server, domain].into_iter().filter(|name| !name.is_empty());
         names.flat_map(|name| self.by_name.get(name).iter().take(MAX_CANDIDATES))
@@ -200,7 +200,7 @@ impl CertificateSet {
         let server = server.map(str::to_lowercase).unwrap_or_default();
         let has_key = |one: &&Arc<ServerCertificate>| one.key.failure().is_none();
         let is_usable = |one: &&Arc<ServerCertificate>| can_sign(one.kind) && has_key(one);
-        best(self.named(&server).filter(is_usable), now)
+        best_of_name(self.named(&server).filter(is_usable), now)
             .or_else(|| best(self.survey.fallbacks.iter().filter(is_usable), now))
             .or_else(|| self.survey.fallbacks.iter().find(has_key))
     }
@@ -214,6 +214,20 @@ fn best<'c>(
     let mut all = all.peekable();
     let first = *all.peek()?;
     all.find(|one| one.is_valid(now)).or(Some(first))
+}
+
+/// As [`best`], but a certificate without its intermediate makes way for a valid one that has it. All must be for one
+/// name: the default must not make way for a customer's.
+fn best_of_name<'c>(
+    mut all: impl Iterator<Item = &'c Arc<ServerCertificate>> + Clone,
+    now: Wall,
+) -> Option<&'c Arc<ServerCertificate>> {
+    let first = best(all.clone(), now)?;
+    if !first.lacks_issuer() {
+        return Some(first);
+    }
+    all.find(|other| first.is_worse_than(other, now))
+        .or(Some(first))
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use homing_core::availability::{CertificateDefect, CertificateWarning};
 use homing_tls::expiry::{Expiry, MAX_NAMES};
 
 use super::survey::MAX_LISTED;
-use super::{CertificateSet, Entry, ServerCertificate, best, date};
+use super::{CertificateSet, Entry, ServerCertificate, best, best_of_name, date};
 use crate::tls::certificate_files::FEW;
 use crate::tls::watch::{CertificateInUse, Impact, Purpose};
 
@@ -146,7 +146,10 @@ impl CertificateSet {
         }
     }
 
-    fn rivals<'s>(&'s self, name: &'s str) -> impl Iterator<Item = &'s Arc<ServerCertificate>> {
+    fn rivals<'s>(
+        &'s self,
+        name: &'s str,
+    ) -> impl Iterator<Item = &'s Arc<ServerCertificate>> + Clone {
         self.named(name).take(MAX_RIVALS)
     }
 
@@ -206,7 +209,7 @@ impl CertificateSet {
             |other: &&Arc<ServerCertificate>| other.kind.algorithm() == one.kind.algorithm();
         let of_names = one
             .names()
-            .filter_map(|name| best(self.rivals(name).filter(is_alike), now));
+            .filter_map(|name| best_of_name(self.rivals(name).filter(is_alike), now));
         of_names
             .chain(best(self.fallbacks().iter(), now))
             .any(|chosen| Arc::ptr_eq(chosen, one))

@@ -220,6 +220,23 @@ fn an_unusable_renewal_never_replaces_a_good_certificate() {
 }
 
 #[test]
+fn a_leftover_without_its_intermediate_makes_way_only_for_its_own_name() {
+    let middle = ca("middle", 2040, Some(&ca("root", 2040, None)));
+    let file = |file, name, more| issued(file, &params(name, (2020, 2030)), Some(&middle), more);
+    let chain = middle.pem();
+    let set = set(&[
+        file("default", "mail.example", ""),
+        file("leftover", "a.example", ""),
+        file("complete", "a.example", &chain),
+    ]);
+    let served = |server| chosen(&set, server, NOW).place.file.to_str().unwrap();
+    assert_eq!(served(Some("a.example")), "complete");
+    assert_eq!(served(None), "default");
+    let warned = Vec::from_iter(set.warnings(NOW).into_iter().map(|it| it.file));
+    assert_eq!(warned, ["default"]);
+}
+
+#[test]
 fn a_renewal_that_came_early_serves_once_it_is_valid() {
     let good = set(&[content("a", "a.example", (2020, 2030))]);
     let after = renewed(&good, &[content("a", "a.example", (2026, 2036))]);
