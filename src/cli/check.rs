@@ -116,6 +116,7 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
         warn(&warning);
     }
     check_user_map(&settings, who.as_ref(), &mut found);
+    let would_start = found.iter().all(|fault| fault.ends.is_none());
     for fault in found {
         match fault.ends {
             None if args.can_start => warn(&fault.sentence),
@@ -123,6 +124,10 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
         }
     }
     if !problems.is_empty() {
+        // A hoster always has some customer's bad certificate.
+        if would_start {
+            check_logins(&args.login, &settings, file);
+        }
         return refuse(&problems);
     }
     describe_backends(&settings);

@@ -117,9 +117,10 @@ fn nopassword_for_one_protocol_fails_and_later_trouble_is_named() {
         Authority::new().give_with(builder.site().address(1).into(), |params| {
             params.not_after = in_three_days.into();
         });
-    let tier = builder
-        .set_file("ssl_server_cert_file", "soon.pem", &(key + &certificate))
-        .start();
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("soon.pem"), key + &certificate).unwrap();
+    let pattern = format!("{:?}", folder.path().join("*.pem"));
+    let tier = builder.set("ssl_server_cert_file", &pattern).start();
 
     let (status, said) = check(&tier, &tier.site.password, &[]);
     assert!(
@@ -141,6 +142,13 @@ fn nopassword_for_one_protocol_fails_and_later_trouble_is_named() {
     let own = tier.backend_of(0, USER).unwrap();
     wait_logged(&tier.backends[own], [LISTENERS + 1, PROTOCOLS - 1]);
     assert!(!tier.backends[1 - own].log_text().contains(USER));
+
+    // A customer's bad certificate does not prevent the logins.
+    fs::write(folder.path().join("empty.pem"), "").unwrap();
+    let (_, said) = check(&tier, "mistyped", &[]);
+    for text in ["empty.pem", "1 error in the configuration", "is rejected"] {
+        assert!(said.contains(text), "{text}: {said}");
+    }
 }
 
 /// An auth server of nginx's kind, for which each name is an alias of [`USER`]. For a wrong password of
