@@ -73,9 +73,14 @@ fn symptom<'a>(
         Some(defect) => format!("{name}: {defect}"),
         None => format!("{name} expires on {}", Utc(*expires)),
     };
+    let next_command = match used_for {
+        // The list of certificates lacks files that cannot be loaded.
+        CertificateUse::Customer if defect.is_some() => "homing check",
+        _ => CERTIFICATES,
+    };
     Some(Symptom {
         detail,
         since: (*expires < now).then_some(*expires),
-        ..Symptom::new(place, answer, cause, template, CERTIFICATES)
+        ..Symptom::new(place, answer, cause, template, next_command)
     })
 }

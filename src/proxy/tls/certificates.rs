@@ -282,8 +282,15 @@ impl Round {
     }
 
     fn log_failures(&self, set: &CertificateSet) {
-        for error in self.failed.iter().filter_map(|place| set.error_at(place)) {
-            tracing::error!("the certificate for mail clients stays as it was: {error}");
+        for place in &self.failed {
+            let Some(error) = set.error_at(place) else {
+                continue;
+            };
+            let effect = match set.at(place).next() {
+                Some(_) => "stays as it was",
+                None => "is unusable",
+            };
+            tracing::error!("the certificate for mail clients {effect}: {error}");
         }
         if self.failures > FEW {
             let count = self.failures;

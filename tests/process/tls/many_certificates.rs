@@ -141,6 +141,8 @@ fn a_key_is_loaded_once_at_its_first_use_and_bad_ones_block_nothing() {
             order(&line.site, &["status"]).1.contains(&warning)
         });
     }
+    assert!(line.log().contains("for mail clients is unusable: "));
+    assert!(!line.log().contains("stays as it was"));
     line.upgrade();
     assert!(hoster.shown("imap.example") == imap);
     assert!(

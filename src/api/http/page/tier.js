@@ -90,7 +90,7 @@ function showTierNotes() {
   const warnings = tier.warnings.filter((warning) => !ownReasons.some((reason) => reason.text === warning));
   settle(byId("tier-notes"), ...[
     ...warnings,
-    ...tier.truncated.map((proxy) => `The response of proxy ${proxy} has no room for all backends.`),
+    ...tier.truncated.map((proxy) => `The response of proxy ${proxy} has no room for all backends or certificates.`),
   ].map(note));
 }
 

@@ -75,7 +75,7 @@ pub(crate) fn call<R: TypedRequest>(client: &mut Client, request: R) -> Result<R
 pub(crate) fn name_silent(tier: &TierReport, outcome: &mut Outcome) {
     for proxy in &tier.truncated {
         eprintln!(
-            "homing: the response of {} has no room for all backends",
+            "homing: the response of {} has no room for all backends or certificates",
             safe(proxy)
         );
     }
