@@ -22,7 +22,8 @@ CHECK_LIBFUZZER = $(CARGO) check --manifest-path tests/fuzz/Cargo.toml --package
     --target-dir $(or $(CARGO_TARGET_DIR),target)
 # Some tests of tests/main.rs, by their names.
 INTEGRATION = $(CARGO) test --workspace --features interop --test integration --
-NEXTEST = env CARGO="$(CARGO)" sh tests/run.sh --test integration
+# Cargo builds loadgen, which some tests start, only with a test of its own package.
+NEXTEST = env CARGO="$(CARGO)" sh tests/run.sh --test integration --test generator_interop
 # Sets the shell's variable `selected` to a filter: all tests but those that tests/selection.txt leaves to test-all.
 SELECT = selected=$$($(INTEGRATION) --list | tests/selection.py)
 # The tests that `cargo test --workspace` lacks.
@@ -98,7 +99,7 @@ test: ## cargo test --workspace, then test-interop and test-driver
 
 test-interop: ## the tests with Dovecot 2.3 and 2.4, Postfix, clients and the browser
 	sh tests/setup.sh
-	$(SELECT) && $(NEXTEST) --test generator_interop -E "$$selected and $(INTEROP)"
+	$(SELECT) && $(NEXTEST) -E "$$selected and $(INTEROP)"
 
 test-driver: ## the relay's tests again, by epoll
 	tests/without_io_uring.py $(NEXTEST) -E '($(BY_DRIVER)) - ($(WAITING))'
