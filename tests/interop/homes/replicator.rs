@@ -76,6 +76,18 @@ fn missing(tier: &Tier<Dovecot>, side: usize, count: usize) -> Vec<usize> {
     (0..count).filter(is_missing).collect()
 }
 
+/// A process that was killed during a delivery leaves its dotlock, which may block the user for two minutes.
+fn remove_stale_locks(site: &Site) {
+    for user in USERS {
+        let lock = site
+            .path()
+            .join(format!("mail-11/{user}/dovecot-uidlist.lock"));
+        if lock.exists() {
+            fs::remove_file(lock).expect("the lock is removed");
+        }
+    }
+}
+
 struct Ender<'a>(&'a AtomicBool);
 
 impl Drop for Ender<'_> {
@@ -122,6 +134,7 @@ fn a_pair_with_the_replicator_fails_over_and_back_and_loses_no_mail() {
         more_mail();
         assert_eq!(missing(&tier, 1, replicated), [0; 0]);
 
+        remove_stale_locks(&tier.site);
         backends[0].run();
         let steps = block("docs/guides/pairs.md", "bash", "doveadm sync");
         let [sync, failback] = Vec::from_iter(
