@@ -10,6 +10,7 @@ mod locators;
 mod logins;
 mod not_accepting;
 mod pairs;
+mod placement;
 mod spellings;
 mod split;
 mod state_file;
@@ -19,10 +20,11 @@ mod unreachable;
 
 use std::fmt;
 
-use crate::ring::{FencingStatus, VoteObstacle};
+use crate::ring::{FencingStatus, Setting, VoteObstacle};
 use crate::split::Split;
 use crate::wording::Wording;
 use homing_wire::admin::topic::{HEARD, MAP_REFUSED, SUSPENSIONS};
+use homing_wire::ring::MemberId;
 
 use crate::Mono;
 use crate::failures::Recent;
@@ -117,6 +119,8 @@ pub struct Ring {
     pub vote_obstacle: Option<VoteObstacle>,
     /// Users whose moves have waited for the other proxies for more than [`LONG_WAIT`].
     pub overdue_moves: usize,
+    /// A neighbour that places users differently, and the setting that differs.
+    pub other_placement: Option<(MemberId, Setting)>,
 }
 
 /// The facts from which availability is judged.
@@ -164,6 +168,7 @@ impl Facts {
         let ring = &self.ring;
         let homes = self.homes.objections().into_iter();
         split::objections(ring, Wording::Released)
+            .chain(ring.other_placement.map(placement::objection))
             .chain(self.fence_command.objections())
             .chain(ring.fencing.as_ref().and_then(unfenced::objection))
             .chain(self.locators.iter().cloned())
@@ -238,6 +243,7 @@ pub fn judge_in(facts: &Facts, wording: Wording) -> Availability {
     let ring = tier::own_absence(facts).into_iter().chain(ring);
     let unreachable = facts.unreachable.iter();
     let mut objections: Vec<Objection> = ring
+        .chain(facts.ring.other_placement.map(placement::objection))
         .chain(facts.fence_command.objections())
         .chain(facts.ring.fencing.as_ref().and_then(unfenced::objection))
         .chain(facts.full_backends.iter().cloned())
@@ -490,7 +496,7 @@ mod tests {
             };
             |it: &mut Facts| it.ring.fencing = Some(status)
         };
-        let third = homing_wire::ring::MemberId::new([10, 0, 0, 3].into(), 9090);
+        let third = MemberId::new([10, 0, 0, 3].into(), 9090);
         says(fenced(19, 2, &[]), "Yes");
         says(
             fenced(19, 2, &[third]),

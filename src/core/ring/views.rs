@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use super::drains::Draining;
-use super::driver::VoteObstacle;
+use super::driver::{Setting, VoteObstacle};
 use super::leases::FencingStatus;
 use crate::moves::Moving;
 use crate::split::Split;
@@ -63,6 +63,8 @@ pub struct RingView {
     pub vote_obstacle: Option<VoteObstacle>,
     /// Users whose moves have been held for more than [`crate::availability::LONG_WAIT`].
     pub overdue_moves: usize,
+    /// A neighbour that places users differently, and the setting that differs.
+    pub other_placement: Option<(MemberId, Setting)>,
     /// A neighbour whose `standby` settings differ.
     pub other_standbys: Option<MemberId>,
     /// Backends whose drain is under way or done, and was not cancelled.

@@ -45,19 +45,34 @@ pub(crate) fn received(id: ConnId, theirs: &Settings, tier: &mut TierState) {
         return;
     };
     if let Some(exchange) = tier.mesh.exchange_mut(id) {
-        exchange.standbys = Some(theirs.standbys);
+        exchange.settings = Some(*theirs);
     }
+    let standby = (theirs.standbys != ours.standbys).then_some(Setting::Standby);
+    for setting in placement_differences(*theirs, ours).chain(standby) {
+        tier.mesh.log(Event::OtherSetting(member, setting));
+    }
+}
+
+/// The differences by which two proxies send one user to different backends.
+fn placement_differences(theirs: Settings, ours: Settings) -> impl Iterator<Item = Setting> {
     let differences = [
         (theirs.username_hash != ours.username_hash).then_some(Setting::UsernameHash),
         (theirs.user_expire != ours.user_expire)
             .then_some(Setting::UserExpire(theirs.user_expire, ours.user_expire)),
         (theirs.master_user_separator != ours.master_user_separator)
             .then_some(Setting::MasterUserSeparator),
-        (theirs.standbys != ours.standbys).then_some(Setting::Standby),
     ];
-    for setting in differences.into_iter().flatten() {
-        tier.mesh.log(Event::OtherSetting(member, setting));
-    }
+    differences.into_iter().flatten()
+}
+
+/// A neighbour that places users differently, and the first setting that differs. Dovecot's director sends no settings,
+/// so it is never named.
+pub(crate) fn other_placement(tier: &TierState) -> Option<(MemberId, Setting)> {
+    let ours = digest(&tier.builder);
+    tier.mesh.neighbours().find_map(|peer| {
+        let setting = placement_differences(peer.exchange().settings?, ours).next()?;
+        Some((peer.member()?, setting))
+    })
 }
 
 /// A neighbour whose `standby` settings are not ours.
@@ -65,7 +80,7 @@ pub(crate) fn other_standbys(tier: &TierState) -> Option<MemberId> {
     let ours = pairs::digest(tier.builder.standbys());
     let mut neighbours = tier.mesh.neighbours();
     neighbours
-        .find(|peer| peer.exchange().standbys.unwrap_or(0) != ours)?
+        .find(|peer| peer.exchange().settings.map_or(0, |theirs| theirs.standbys) != ours)?
         .member()
 }
 
@@ -78,7 +93,7 @@ pub(crate) fn set_standbys(standbys: Standbys, tier: &mut TierState) {
     tier.is_stale = true;
     for id in tier
         .mesh
-        .connection_ids(|peer| peer.exchange().standbys.is_some())
+        .connection_ids(|peer| peer.exchange().settings.is_some())
     {
         send(id, tier);
     }

@@ -17,7 +17,7 @@ use crate::Mono;
 use crate::ring::driver::ConnId;
 use homing_wire::identity::BackendId;
 use homing_wire::line::Splitter;
-use homing_wire::ring::{Context, MemberId, ProcessToken, RingLevel, Role, Stage};
+use homing_wire::ring::{Context, MemberId, ProcessToken, RingLevel, Role, Settings, Stage};
 
 mod handshake;
 mod segments;
@@ -51,8 +51,8 @@ pub(crate) struct HomeTransfer {
 /// What the parts above the mesh have exchanged over a connection. It ends with the connection.
 #[derive(Debug, Default)]
 pub(crate) struct Exchange {
-    /// The digest of the peer's `standby` settings, once it has sent it.
-    pub standbys: Option<u32>,
+    /// The peer's settings of the whole ring, once it has sent them.
+    pub settings: Option<Settings>,
     /// ASK-FIRST has gone one way or the other.
     pub asks_first: bool,
     /// The peer's block of backends does not count here.

@@ -1,0 +1,14 @@
+//! Proxies whose settings place one user differently.
+
+use super::{CanLogIn, Objection};
+use crate::ring::Setting;
+use homing_wire::ring::MemberId;
+
+/// A warning: everybody can log in, but a user may be on two backends.
+pub(super) fn objection((neighbour, setting): (MemberId, Setting)) -> Objection {
+    Objection {
+        everybody: CanLogIn::Yes,
+        text: format!("compared with proxy {neighbour}, {setting}"),
+        look: "homing config show",
+    }
+}
