@@ -159,10 +159,10 @@ fn warning(objection: Objection) -> ProxyWarning {
             CanLogIn::No => Answer::No,
             CanLogIn::Partly | CanLogIn::Yes => Answer::AtRisk,
         },
-        text: objection.text,
-        next_command: match objection.look {
+        next_command: match objection.next_command() {
             "" => "homing events".to_owned(),
             command => command.to_owned(),
         },
+        text: objection.text,
     }
 }
