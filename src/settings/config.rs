@@ -64,6 +64,7 @@ declare_settings! {
     resolve_interval: Duration = "60 s", Live, range(0, 86_400);
 
     /// How long a user stays on its backend after its last activity. Must be the same on all proxies.
+    /// Stop all proxies to change it: see docs/operate/upgrades.md.
     director_user_expire: u32 = "15 min", Restart, kind(Kind::Time), at_least(10);
 
     /// A proxy serves only under a lease from a majority of the proxies, so that a partition cannot put a user on
@@ -72,10 +73,12 @@ declare_settings! {
 
     /// The part of the user name that is hashed: %u whole name, %n local part, %d domain; L before the letter
     /// converts to lower case. Must be the same on all proxies, login processes and doveadm.
+    /// Stop all proxies to change it: see docs/operate/upgrades.md.
     director_username_hash: String = "%Lu", Restart;
 
     /// User names are cut before this character for the choice of a backend. Leave it empty in a ring with Dovecot
     /// directors of 2.3.19 and older, which ignore it.
+    /// Stop all proxies to change it: see docs/operate/upgrades.md.
     auth_master_user_separator: Option<u8> = "" by resolve, Restart;
 
     /// The flush script to call when a user has been moved: unix:PATH, tcp:HOST:PORT or exec:PROGRAM, with %i and %h
@@ -394,6 +397,7 @@ declare_settings! {
 
     /// Domain that the proxy appends to names without one when it chooses a backend. The backend still gets the
     /// name as typed. Empty: none.
+    /// Drain all proxies to change it: see docs/guides/user-names.md.
     auth_default_domain: String = "", Live;
 
     /// Names without a domain are other mailboxes than names with one, or all names have one. Homing then does not warn
