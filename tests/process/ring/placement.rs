@@ -93,7 +93,7 @@ fn the_status_names_a_proxy_that_hashes_differently_until_it_is_corrected() {
             _ => site.set("director_username_hash", "\"%Ld\"").start(),
         });
     let warning = format!(
-        "compared with proxy {}, director_username_hash differs",
+        "director_username_hash differs from proxy {}",
         tier.proxy(1)
     );
     for proxy in 0..2 {

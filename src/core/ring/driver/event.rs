@@ -41,6 +41,18 @@ pub enum Setting {
     Standby,
 }
 
+impl Setting {
+    /// The key in the configuration file.
+    pub fn key(self) -> &'static str {
+        match self {
+            Setting::UsernameHash => "director_username_hash",
+            Setting::UserExpire(..) => "director_user_expire",
+            Setting::MasterUserSeparator => "auth_master_user_separator",
+            Setting::Standby => "standby",
+        }
+    }
+}
+
 impl fmt::Display for Setting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
