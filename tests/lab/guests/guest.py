@@ -32,8 +32,8 @@ ENVIRONMENT = {
 KVM = "-accel kvm" if {"vmx", "svm"} & set(Path("/proc/cpuinfo").read_text().split()) else ""
 # The emulator with its options, and the console.
 MACHINES = {
-    "amd64": (f"qemu-system-x86_64 {KVM} -accel tcg -cpu max", "ttyS0"),
-    "arm64": ("qemu-system-aarch64 -accel tcg -machine virt -cpu neoverse-n1", "ttyAMA0"),
+    "amd64": (f"qemu-system-x86_64 {KVM} -cpu max", "ttyS0"),
+    "arm64": ("qemu-system-aarch64 -machine virt -cpu neoverse-n1", "ttyAMA0"),
 }
 # Without no_timer_check a busy host fails the boot.
 # Without norandmaps each new process has its libraries elsewhere, and qemu translates their code again.
@@ -81,6 +81,14 @@ class Machine:
     cpus: int = 2
     megabytes: int = 1024
 
+    def accelerator(self) -> str:
+        """How qemu emulates the CPUs without KVM: in one thread, if the host has fewer.
+
+        A thread that is preempted while the kernel patches its own code can keep a stale translation. The boot then
+        ends in "Oops: int3".
+        """
+        return "tcg,thread=single" if self.cpus > len(os.sched_getaffinity(0)) else "tcg"
+
 
 class Guest:
     """Boots in `with`, and is switched off at its end. Only one may run at a time."""
@@ -93,7 +101,7 @@ class Guest:
         self._command = [
             *f"{EMULATOR}/usr/bin/{emulator} -nodefaults -display none -no-reboot".split(),
             *("-L", f"{EMULATOR}/usr/share/qemu", "-L", f"{EMULATOR}/usr/share/seabios"),
-            *("-smp", str(machine.cpus), "-m", str(machine.megabytes)),
+            *("-accel", machine.accelerator(), "-smp", str(machine.cpus), "-m", str(machine.megabytes)),
             *("-kernel", str(machine.system.kernel())),
             *("-initrd", str(initramfs.build(machine.system, programs, directory))),
             *("-append", f"console={console} {KERNEL_OPTIONS} ADDRESS={GUEST} SHELL_PORT={SHELL_PORT}"),
