@@ -17,6 +17,8 @@ use libfuzzer_sys::fuzz_target;
 
 /// Far above what may wait to be worked on.
 const MOST: usize = 64 * 1024;
+/// A restore has all backends in one line, so it may be longer.
+const MOST_OF_RESTORE: usize = 256 * 1024;
 
 static CONTEXT: LazyLock<Context> = LazyLock::new(|| Context {
     ring_port: 9090,
@@ -34,15 +36,18 @@ fuzz_target!(|data: &[u8]| {
     }
     let mut replies = lines(session.out()) - 1;
     let mut works = 0;
+    let mut sent = Vec::new();
     while let Some((&head, more)) = rest.split_first() {
         let length = usize::from(head >> 1).min(more.len()).min(session.room());
         let (piece, after) = more.split_at(length);
         session.receive(piece);
+        sent.extend_from_slice(piece);
         rest = after;
         if head & 1 == 0 {
             works += run(&mut session, head);
         }
-        assert!(session.room() <= MOST);
+        let room = session.room();
+        assert!(room <= MOST || (room <= MOST_OF_RESTORE && has_restore(&sent)));
         replies += lines(session.out());
     }
     session.end();
@@ -54,6 +59,11 @@ fuzz_target!(|data: &[u8]| {
     let fault = session.fault().map(ToString::to_string);
     assert!(fault.is_none_or(|text| text.is_ascii() && text.len() < 400));
 });
+
+fn has_restore(sent: &[u8]) -> bool {
+    let mut lines = sent.split(|byte| *byte == b'\n');
+    lines.any(|line| line.starts_with(b"HOMING-REQUEST\t{\"RestoreBackends\":"))
+}
 
 /// Does all that there is to do; returns how much that was.
 fn run(session: &mut Session, head: u8) -> usize {
