@@ -445,8 +445,11 @@ impl Health {
 
     /// Whether a backend is up or down, now that somebody may just have changed that, shows at the next look.
     fn wish(&mut self, backend: BackendId, kind: Kind) {
-        self.wishes.retain(|(other, _)| *other != backend);
-        if self.wishes.len() < MAX_BACKENDS {
+        // `backend enable` is a hold and a release. The hold ends health's own mark, so the release must not replace it.
+        let is_replaced = |earlier: Kind| kind == Kind::Held || earlier == kind;
+        self.wishes
+            .retain(|&(other, earlier)| other != backend || !is_replaced(earlier));
+        if self.wishes.len() < 2 * MAX_BACKENDS {
             self.wishes.push((backend, kind));
         }
     }

@@ -416,3 +416,21 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_backend_that_is_enabled_after_a_failover_fails_over_again() {
+    for at in 0..3 {
+        let mut world = three();
+        world.fail(1);
+        world.run(SOON);
+        world.mend(1);
+        world.nodes[at].health.hold(ip(1));
+        world.carry_out(at, Request::Command(TierCommand::Up(ip(1))));
+        world.nodes[at].health.release(ip(1));
+        world.run(SOON);
+        assert_eq!(world.decision(0, 1), "in service");
+        world.fail(1);
+        world.run(SOON);
+        assert_eq!(world.down(0), [1]);
+    }
+}
