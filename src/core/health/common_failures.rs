@@ -1,7 +1,7 @@
 //! What backends have in common when they fail: slow storage, or an authentication that fails behind test logins.
 //!
 //! A check that fails at more backends of a tag than may go out of service says nothing of each of them, and moving
-//! users between them helps nobody. So it is left out of what this proxy says of backends, until it fails at fewer.
+//! users between them helps nobody. So its failures are left out of this proxy's votes, until it fails at fewer.
 //! Which are those shows only when all have been probed since: until then the check says nothing of one that fails,
 //! neither when a failure begins nor when it ends.
 
@@ -269,6 +269,8 @@ impl Health {
             if self.has_vanished(probe.backend, backend) || self.is_full(probe, watch) {
                 return None;
             }
+            // A probe that passes shows that its backend does not share the failure.
+            watch.in_trouble()?;
             let group = (probe.check, backend.tag.clone());
             let common = self.common_failures.common.get(&group);
             if common.is_some_and(|common| common.is_now) {

@@ -82,6 +82,24 @@ fn four_of_six_that_fail_together_stay_until_there_are_fewer() {
 }
 
 #[test]
+fn a_backend_returns_while_the_others_share_a_failure() {
+    for proxies in [1, 3] {
+        let mut world = World::new(proxies, 3, &policy());
+        world.run(4);
+        world.fail(1);
+        world.run(SOON);
+        world.fail(2);
+        world.fail(3);
+        world.run(SOON);
+        assert_eq!(world.down(0), [1]);
+        world.mend(1);
+        world.run(SOON);
+        assert_eq!(world.down(0), [0u8; 0]);
+        assert_eq!(flushes(&world), [ip(1)]);
+    }
+}
+
+#[test]
 fn a_login_that_fails_everywhere_hides_no_dead_backend() {
     let mut policy = policy();
     policy.checks.push(Plan {
