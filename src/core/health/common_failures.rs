@@ -150,6 +150,19 @@ impl Health {
         backend.is_missing_from_dns && self.watches_of(id).any(fails)
     }
 
+    /// Whether all checks of a backend fail here, while other proxies have probed it since and outvote this one. The
+    /// fault is then on the path from this proxy, and must not hide the failure of another backend.
+    fn is_only_unreachable(&self, backend: BackendId, view: &View) -> bool {
+        let has_long_failed = |(probe, watch): (&Probe, &Watch)| {
+            let rhythm = self.policy.checks[probe.check].rhythm;
+            let two_probes = 2 * rhythm.interval + rhythm.timeout;
+            watch
+                .failing
+                .is_some_and(|since| self.now.since(since) >= two_probes)
+        };
+        self.watches_of(backend).all(has_long_failed) && self.is_outvoted(backend, view, self.now)
+    }
+
     fn capacities<'v>(&self, view: &'v View) -> Capacities<'v> {
         let mut capacities = Capacities::new();
         let serving = view.backends.iter();
@@ -184,6 +197,9 @@ impl Health {
                 continue;
             };
             if self.has_vanished(probe.backend, backend) || self.is_full(*probe, watch) {
+                continue;
+            }
+            if self.is_only_unreachable(probe.backend, view) {
                 continue;
             }
             let is_held = self.marks.get(probe.backend).kind == Kind::Held;

@@ -71,6 +71,13 @@ impl Health {
         }
     }
 
+    /// Whether so many other proxies find a backend good that the rest of those heard are no quorum.
+    pub(super) fn is_outvoted(&self, backend: BackendId, view: &View, now: Mono) -> bool {
+        let good = self.votes.tally(backend, Insight::default(), now).good as usize;
+        let heard = self.votes.voters(now).count() + 1;
+        good > 0 && heard - good < self.quorum(view) as usize
+    }
+
     /// Whether this proxy checks, and orders what follows.
     pub(super) fn acts(&self) -> bool {
         self.policy.act && self.policy.checks.iter().any(|check| check.failover)

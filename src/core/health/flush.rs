@@ -77,6 +77,8 @@ impl Health {
         match self.consensus(other, view, now) {
             Verdict::Good | Verdict::NotAccepting => false,
             Verdict::Failed => true,
+            // A tie may last, and takes no backend down.
+            Verdict::Unknown if self.is_outvoted(other, view, now) => false,
             // A failure that begins later is another one: else somebody would always be in doubt in a large tier.
             Verdict::Unknown => {
                 let down_since = now.0.saturating_sub(self.marks.age(backend, now));

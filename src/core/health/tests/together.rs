@@ -434,3 +434,17 @@ fn a_backend_that_is_enabled_after_a_failover_fails_over_again() {
         assert_eq!(world.down(0), [1]);
     }
 }
+
+#[test]
+fn a_tied_vote_keeps_no_users_on_another_backend_that_is_dead() {
+    for (backends, blind) in [(3, 0), (3, 1), (4, 0), (4, 1)] {
+        let mut world = World::new(2, backends, &policy());
+        world.run(5);
+        world.nodes[blind].blind.insert(ip(1));
+        world.run(SOON);
+        world.fail(2);
+        world.run(SOON);
+        assert_eq!(world.down(0), [2], "{backends} backends");
+        assert_eq!(world.nodes[0].list[&ip(2)].users, 0);
+    }
+}
