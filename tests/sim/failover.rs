@@ -196,7 +196,7 @@ fn policy(rng: &mut Rng) -> Policy {
             fall_share: 60,
         },
         port: 143,
-        awaits_greeting: true,
+        protocol: "imap",
         tag: None,
         except_tags: BTreeSet::new(),
         backends: BTreeSet::new(),

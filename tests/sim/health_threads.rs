@@ -261,6 +261,7 @@ fn view(process: &Process) -> View {
             is_drained: ring.drained.contains(&listed.id),
             changed: shown.last_updown_change,
             users: if shown.down { users_at(slot) } else { 0 },
+            sessions: BTreeSet::new(),
             role: shown.role,
             is_missing_from_dns: false,
             is_dormant: shown.is_dormant,

@@ -39,6 +39,7 @@ use homing_os::wiping_allocator::wipe_freed_memory;
 use homing_proxy::MailProxy;
 use homing_settings::bound_listener::{BoundListener, Service};
 use homing_settings::files::SetupError;
+use homing_settings::mail::serves_only_mail;
 use homing_settings::{Config, HealthCheck};
 use homing_user_table::UserTable;
 use homing_wire::health::MarkLine;
@@ -133,7 +134,7 @@ fn policy(config: &Config, checks: &[HealthCheck]) -> Policy {
             fall_share: check.fall_share,
         },
         port: check.port,
-        awaits_greeting: check.protocol != Protocol::Tcp,
+        protocol: check.protocol.name(),
         tag: check.tag.clone().map(String::into_bytes),
         except_tags: (check.except_tags.iter().cloned().map(String::into_bytes)).collect(),
         backends: check.backends.clone(),
@@ -405,8 +406,8 @@ impl Worker {
 
     /// Finds out whether backends without a greeting still serve their sessions.
     fn probe_sessions(&mut self) {
-        for (backend, at) in self.setup.mail.session_probes.take_passes() {
-            self.health.session_passed(backend, at);
+        for ((backend, protocol), at) in self.setup.mail.session_probes.take_passes() {
+            self.health.session_passed(backend, protocol, at);
         }
         if self.now < self.next_session_probe {
             return;
@@ -459,12 +460,19 @@ impl Worker {
                 .counted_per_backend(snapshot.backends.len()),
             false => Vec::new(),
         };
+        let mut protocols = self.setup.mail.registry.sessions.login_protocols();
+        let has_unseen_sessions = !self.config.is_witness() && !serves_only_mail(&self.config);
         let slots = snapshot.backends.iter().enumerate();
         let backends = slots.filter_map(|(slot, backend)| {
             let backend = backend.as_ref()?;
             let shown = backend.shown;
             let tag = tags.get(usize::from(shown.tag.0)).copied();
+            let mut sessions = protocols.remove(&backend.id).unwrap_or_default();
+            if has_unseen_sessions {
+                sessions.insert(Protocol::Imap.name());
+            }
             let it = Backend {
+                sessions,
                 tag: tag.unwrap_or_default().to_vec(),
                 weight: shown.weight,
                 down: shown.down,

@@ -6,7 +6,7 @@ use super::{Health, Verdict};
 use crate::Wall;
 use homing_wire::health::{
     DefaultCheck, FenceLock, FenceResult, KNOWS_ACTS, KNOWS_CHECKS, KNOWS_FENCE,
-    KNOWS_NOT_ACCEPTING, Line, MINOR,
+    KNOWS_NOT_ACCEPTING, KNOWS_SESSIONS, Line, MINOR,
 };
 use homing_wire::identity::BackendId;
 
@@ -19,6 +19,7 @@ pub struct AlreadySent {
     greeted: bool,
     votes: BTreeMap<BackendId, (Verdict, Wall)>,
     alive: BTreeSet<BackendId>,
+    sessions: BTreeMap<BackendId, BTreeSet<&'static str>>,
     marks: BTreeMap<BackendId, (u64, homing_wire::ring::MemberId)>,
     has_fence_command: Option<bool>,
     fence_lock: Option<FenceLock>,
@@ -58,14 +59,18 @@ impl AlreadySent {
                 Line::Mark(line).write(out);
             }
         }
-        for &backend in view.backends.keys() {
-            self.say_of_backend(backend, health, out);
+        for (&id, backend) in &view.backends {
+            self.say_of_backend(id, health, out);
+            if self.minor >= KNOWS_SESSIONS {
+                self.say_sessions(id, &backend.sessions, out);
+            }
         }
         let gone = self
             .votes
             .extract_if(.., |backend, _| !view.backends.contains_key(backend));
         for (backend, _) in gone {
             self.alive.remove(&backend);
+            self.sessions.remove(&backend);
             Line::Gone(backend).write(out);
         }
         let acts = health.acts();
@@ -119,6 +124,20 @@ impl AlreadySent {
         };
         if is_news {
             Line::Alive(backend, is_alive).write(out);
+        }
+    }
+
+    fn say_sessions(
+        &mut self,
+        backend: BackendId,
+        protocols: &BTreeSet<&'static str>,
+        out: &mut Vec<u8>,
+    ) {
+        let sent = self.sessions.entry(backend).or_default();
+        if sent != protocols {
+            sent.clone_from(protocols);
+            let names = protocols.iter().copied().map(str::to_owned);
+            Line::Sessions(backend, names.collect()).write(out);
         }
     }
 

@@ -70,8 +70,8 @@ pub struct Plan {
     pub rhythm: Rhythm,
     /// The backends' port.
     pub port: u16,
-    /// Whether the check needs a greeting. A bare connection does not show that a process works.
-    pub awaits_greeting: bool,
+    /// The name of the check's protocol, as in the configuration.
+    pub protocol: &'static str,
     /// Backends of this tag; `None`: of all tags.
     pub tag: Option<Vec<u8>>,
     /// The tags whose backends are exempt from the check.
@@ -127,6 +127,9 @@ pub struct Backend {
     pub changed: Wall,
     /// Users that the backend has; may count some that have just expired.
     pub users: u64,
+    /// The protocols in which clients are logged in there through this proxy. Behind Dovecot's login processes they are
+    /// unknown, and count as IMAP.
+    pub sessions: BTreeSet<&'static str>,
     /// The backend's role in its pair; `None`: its tag has no standby.
     pub role: Option<PairRole>,
     /// The backend is a named one that has left DNS. While it also fails a check it does not count for the floor.
@@ -328,10 +331,9 @@ impl Health {
     pub fn probed(&mut self, probe: Probe, result: Result<(), Failure>, now: Mono, wall: Wall) {
         if let Some(plan) = self.policy.checks.get(probe.check)
             && result.is_ok()
-            && plan.awaits_greeting
             && !self.probes_host_only(probe)
         {
-            self.note_sign_of_life(probe.backend, Some(plan.port), now);
+            self.note_sign_of_life(probe.backend, plan.protocol, Some(plan.port), now);
         }
         let Some(watch) = self.watches.get_mut(&probe) else {
             return;

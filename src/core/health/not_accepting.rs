@@ -17,6 +17,18 @@ use crate::ring::Request;
 use homing_wire::health::STEPS;
 use homing_wire::identity::BackendId;
 
+/// Whether a response in `protocol` shows that the program works which serves the `failing` one. The kernel accepts a
+/// bare connection by itself, and submission may be an MTA beside the mailbox server.
+fn shows_life(protocol: &str, failing: &str) -> bool {
+    protocol != "tcp" && (protocol != "submission" || protocol == failing)
+}
+
+/// Whether sessions in `protocol` keep a backend in service that does not greet in the `failing` one. IMAP sessions
+/// last, and their clients notice a failover. A `tcp` check may be for any protocol.
+fn is_protected(protocol: &str, failing: &str) -> bool {
+    protocol == "imap" || protocol == failing || failing == "tcp"
+}
+
 impl Health {
     /// The backends whose sessions should be probed now: a greeting is missing, and no sign of life is as recent.
     pub fn backends_in_doubt(&self, now: Mono) -> BTreeSet<BackendId> {
@@ -44,16 +56,36 @@ impl Health {
         all.saturating_sub(good) >= self.quorum(view)
     }
 
-    /// A backend has completed a command of a session at this time.
-    pub fn session_passed(&mut self, backend: BackendId, at: Mono) {
-        self.note_sign_of_life(backend, None, at);
+    /// A backend has completed a command of a session in `protocol` at this time.
+    pub fn session_passed(&mut self, backend: BackendId, protocol: &str, at: Mono) {
+        self.note_sign_of_life(backend, protocol, None, at);
     }
 
+    /// Whether any proxy has sessions at a backend that a failover for the `failing` protocol must not end.
+    fn has_protected_sessions(&self, id: BackendId, failing: &str) -> bool {
+        let matters = |protocol: &str| is_protected(protocol, failing);
+        let backend = self.view.as_ref().and_then(|view| view.backends.get(&id));
+        backend.is_some_and(|backend| backend.sessions.iter().copied().any(matters))
+            || self.votes.any_has_sessions(id, matters, self.now)
+    }
+
+    /// A backend has responded in `protocol`. That counts only while it has sessions to protect.
+    ///
     /// `port`: where the backend has greeted. That says nothing for the checks of the same port.
-    pub(super) fn note_sign_of_life(&mut self, backend: BackendId, port: Option<u16>, at: Mono) {
+    pub(super) fn note_sign_of_life(
+        &mut self,
+        backend: BackendId,
+        protocol: &str,
+        port: Option<u16>,
+        at: Mono,
+    ) {
         let before = self.sees_life(backend);
-        for (probe, watch) in self.watches.range_mut(Probe::all_of(backend)) {
-            if Some(self.policy.checks[probe.check].port) != port {
+        for (check, plan) in self.policy.checks.iter().enumerate() {
+            if Some(plan.port) != port
+                && shows_life(protocol, plan.protocol)
+                && self.has_protected_sessions(backend, plan.protocol)
+                && let Some(watch) = self.watches.get_mut(&Probe { backend, check })
+            {
                 watch.note_sign_of_life(at);
             }
         }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{MAX_BACKENDS, Verdict};
 use crate::Mono;
-use homing_wire::health::{DefaultCheck, KNOWS_FENCE, KNOWS_NOT_ACCEPTING, Line};
+use homing_wire::health::{DefaultCheck, KNOWS_FENCE, KNOWS_NOT_ACCEPTING, KNOWS_SESSIONS, Line};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
@@ -23,6 +23,8 @@ struct Peer {
     votes: BTreeMap<BackendId, Verdict>,
     /// Backends that do not greet it, and that it sees work.
     alive: BTreeSet<BackendId>,
+    /// The protocols of the proxy's sessions at each backend.
+    sessions: BTreeMap<BackendId, BTreeSet<String>>,
     joined: bool,
     neighbours: Vec<(MemberId, bool)>,
     /// The minor number of the proxy's protocol version.
@@ -116,7 +118,13 @@ impl Votes {
                     self.last_alive.remove(backend);
                 }
             }
+            Line::Sessions(backend, protocols) => {
+                if peer.votes.contains_key(backend) {
+                    peer.sessions.insert(*backend, protocols.clone());
+                }
+            }
             Line::Gone(backend) => {
+                peer.sessions.remove(backend);
                 peer.votes.remove(backend);
                 peer.alive.remove(backend);
                 self.last_alive.remove(backend);
@@ -232,6 +240,20 @@ impl Votes {
         self.fresh(now)
             .any(|(_, peer)| peer.alive.contains(&backend))
             || (self.last_alive.get(&backend)).is_some_and(|at| now.since(*at) < grace)
+    }
+
+    /// Whether a proxy whose votes count has sessions at a backend in a protocol that `matters`. An older proxy does not
+    /// tell, and may have some.
+    pub fn any_has_sessions(
+        &self,
+        backend: BackendId,
+        matters: impl Fn(&str) -> bool,
+        now: Mono,
+    ) -> bool {
+        self.fresh(now).any(|(_, peer)| {
+            let mut protocols = peer.sessions.get(&backend).into_iter().flatten();
+            peer.minor < KNOWS_SESSIONS || protocols.any(|protocol| matters(protocol))
+        })
     }
 
     /// The neighbours of those whose votes count, and whether they have said that they are Homing.

@@ -21,8 +21,8 @@ const AT_A_TIME: usize = 2;
 /// What the probes of sessions have found.
 #[derive(Debug, Default)]
 pub struct SessionProbes {
-    /// When each backend has last passed one, until the health thread takes that.
-    passes: Mutex<BTreeMap<BackendId, Mono>>,
+    /// When each backend has last passed one in each protocol, until the health thread takes that.
+    passes: Mutex<BTreeMap<(BackendId, &'static str), Mono>>,
     turn: AtomicUsize,
 }
 
@@ -45,12 +45,15 @@ impl SessionProbes {
         }
     }
 
-    pub(crate) fn note_pass(&self, backend: BackendId, now: Mono) {
-        self.passes.lock().insert(backend, now);
+    pub(crate) fn note_pass(&self, live: &LiveSession, now: Mono) {
+        let about = &live.about;
+        self.passes
+            .lock()
+            .insert((about.backend, about.protocol.name()), now);
     }
 
-    /// The backends that have passed a probe since the last call, and when.
-    pub fn take_passes(&self) -> BTreeMap<BackendId, Mono> {
+    /// The backends that have passed a probe since the last call, in which protocol, and when.
+    pub fn take_passes(&self) -> BTreeMap<(BackendId, &'static str), Mono> {
         std::mem::take(&mut self.passes.lock())
     }
 }

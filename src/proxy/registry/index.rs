@@ -294,6 +294,20 @@ impl SessionIndex {
         counts
     }
 
+    /// The names of the protocols in which clients are logged in at each backend.
+    pub fn login_protocols(&self) -> BTreeMap<BackendId, BTreeSet<&'static str>> {
+        let mut protocols = BTreeMap::<_, BTreeSet<_>>::new();
+        for (backend, protocol, _) in self.counts_by_backend() {
+            if !protocol.is_task() {
+                protocols
+                    .entry(backend)
+                    .or_default()
+                    .insert(protocol.name());
+            }
+        }
+        protocols
+    }
+
     /// A name of each of the `limit` user hashes with the most sessions.
     pub(crate) fn users_with_most_sessions(&self, limit: usize) -> Vec<Box<[u8]>> {
         let mut leaders = Vec::new();

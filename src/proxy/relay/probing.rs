@@ -85,9 +85,8 @@ impl Relay {
         };
         let probe = extras.probe.as_mut();
         if probe.is_some_and(|probe| probe.take_pass(&self.scanner)) {
-            let backend = self.entered.live().about.backend;
             let probes = &context.link.proxy.session_probes;
-            probes.note_pass(backend, context.now);
+            probes.note_pass(self.entered.live(), context.now);
         }
         extras.probe.take_if(|probe| probe.is_over());
         self.extras.take_if(|extras| extras.is_empty());

@@ -13,6 +13,7 @@ mod fence;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::ip_text::{ip_text, parse_lenient};
@@ -26,7 +27,7 @@ pub use fence::{FenceLock, FenceOutcome, FenceResult};
 /// Major version; another one is refused.
 pub const MAJOR: u32 = 1;
 /// Minor version; another one is understood.
-pub const MINOR: u32 = 4;
+pub const MINOR: u32 = 5;
 /// Minor version from which on a proxy understands [`Line::Acts`].
 pub const KNOWS_ACTS: u32 = 1;
 /// Minor version from which on a proxy knows the fence command and its lines.
@@ -35,6 +36,8 @@ pub const KNOWS_FENCE: u32 = 2;
 pub const KNOWS_CHECKS: u32 = 3;
 /// Minor version from which on a proxy knows [`Verdict::NotAccepting`] and [`Line::Alive`].
 pub const KNOWS_NOT_ACCEPTING: u32 = 4;
+/// Minor version from which on a proxy knows [`Line::Sessions`].
+pub const KNOWS_SESSIONS: u32 = 5;
 /// Most bytes of a line, LF included.
 pub const MAX_LINE: usize = 1024;
 /// Most bytes of an error's text; the rest is cut off.
@@ -139,6 +142,8 @@ pub enum Line {
     },
     /// Whether a backend that does not greet the sender completes its sessions' commands, or greets it at another port.
     Alive(BackendId, bool),
+    /// The protocols in which the sender has sessions at a backend.
+    Sessions(BackendId, BTreeSet<String>),
     /// The sender says nothing of a backend any more.
     Gone(BackendId),
     /// What is remembered of a backend.
@@ -210,6 +215,12 @@ impl Line {
                 out.extend_from_slice(b"ALIVE");
                 address(backend.released_form(), out);
                 push(u64::from(*is_alive), out);
+            }
+            Line::Sessions(backend, protocols) => {
+                out.extend_from_slice(b"SESSIONS");
+                address(backend.released_form(), out);
+                let names = Vec::from_iter(protocols.iter().map(String::as_str));
+                text(cut(&names.join(" ")), out);
             }
             Line::Gone(backend) => {
                 out.extend_from_slice(b"GONE");
@@ -287,6 +298,7 @@ impl Line {
                 why: cut(&fields.text()?).to_owned(),
             },
             "ALIVE" => Line::Alive(BackendId::new(fields.address()?), fields.flag()?),
+            "SESSIONS" => Line::Sessions(BackendId::new(fields.address()?), fields.words()?),
             "GONE" => Line::Gone(BackendId::new(fields.address()?)),
             "MARK" => Line::Mark(fields.mark()?),
             "RING" => fields.ring()?,
@@ -314,10 +326,11 @@ impl Line {
     }
 }
 
-const WORDS: [&str; 14] = [
+const WORDS: [&str; 15] = [
     "HOMING-HEALTH",
     "VOTE",
     "ALIVE",
+    "SESSIONS",
     "GONE",
     "MARK",
     "RING",
@@ -406,6 +419,11 @@ impl Fields<'_> {
             .chars()
             .map(|c| if c.is_control() { '?' } else { c })
             .collect())
+    }
+
+    fn words(&mut self) -> Result<BTreeSet<String>, HealthError> {
+        let text = self.text()?;
+        Ok(cut(&text).split_whitespace().map(str::to_owned).collect())
     }
 
     fn address(&mut self) -> Result<IpAddr, HealthError> {

@@ -78,6 +78,11 @@ fn any_line() -> impl Strategy<Value = Line> {
         ),
         prop_oneof![
             any::<BackendId>().prop_map(Line::Gone),
+            (
+                any::<BackendId>(),
+                prop::collection::btree_set("[a-z3]{1,12}", 0..5)
+            )
+                .prop_map(|(backend, protocols)| Line::Sessions(backend, protocols)),
             any::<(BackendId, bool)>()
                 .prop_map(|(backend, is_alive)| Line::Alive(backend, is_alive)),
         ],
@@ -134,7 +139,7 @@ fn the_lines_of_the_page() {
     };
     let me = MemberId::new([10, 1, 0, 2].into(), 9090);
     let hello = Line::Hello { minor: MINOR, me };
-    assert_eq!(bytes(&hello), "HOMING-HEALTH\t1\t4\t10.1.0.2\t9090\n");
+    assert_eq!(bytes(&hello), "HOMING-HEALTH\t1\t5\t10.1.0.2\t9090\n");
     assert_eq!(bytes(&Line::Acts(true)), "ACTS\t1\n");
     let mark = MarkLine {
         backend: [10, 2, 0, 11].into(),

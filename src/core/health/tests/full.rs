@@ -167,19 +167,36 @@ fn the_floor_keeps_the_weight_of_further_full_backends() {
 }
 
 #[test]
-fn a_greeting_at_another_port_is_a_sign_of_life() {
-    for (port, down) in [(24, vec![]), (143, vec![2])] {
+fn a_greeting_at_another_port_protects_only_sessions() {
+    // The failing check, the one that passes, its port, the sessions, and whether the backend stays.
+    for row @ (failing, passing, port, sessions, stays) in [
+        ("imap", "lmtp", 24, Some("imap"), true),
+        ("pop3", "lmtp", 24, Some("imap"), true),
+        ("pop3", "lmtp", 24, Some("pop3"), true),
+        ("imap", "lmtp", 24, None, false),
+        ("imap", "lmtp", 24, Some("pop3"), false),
+        ("imap", "imap", 143, Some("imap"), false),
+        ("imap", "tcp", 24, Some("imap"), false),
+        ("imap", "submission", 587, Some("imap"), false),
+    ] {
         let mut policy = policy();
+        policy.checks[0].protocol = failing;
         policy.checks.push(Plan {
             port,
+            protocol: passing,
             failover: false,
             ..policy.checks[0].clone()
         });
-        let mut world = World::new(1, 4, &policy);
+        let mut world = World::new(3, 4, &policy);
+        for (node, sessions) in world.nodes.iter_mut().zip([None, None, sessions]) {
+            node.list.get_mut(&ip(2)).unwrap().sessions = sessions.into_iter().collect();
+        }
         world.run(4);
         world.freeze(2);
+        // The proxy with the sessions happens to find a free process.
+        world.nodes[2].ungreeted.clear();
         world.run(SOON);
-        assert_eq!(world.down(0), down);
+        assert_eq!(world.down(0).is_empty(), stays, "{row:?}");
     }
 }
 

@@ -43,7 +43,7 @@ fn policy() -> Policy {
             name: "imap".to_owned(),
             rhythm: RHYTHM,
             port: 143,
-            awaits_greeting: true,
+            protocol: "imap",
             tag: None,
             except_tags: BTreeSet::new(),
             backends: BTreeSet::new(),
@@ -121,6 +121,7 @@ impl World {
                     is_drained: false,
                     changed: Wall(0),
                     users: 10,
+                    sessions: ["imap"].into(),
                     role: None,
                     is_missing_from_dns: false,
                 };
@@ -237,7 +238,7 @@ impl World {
             node.health.probed(probe, result, now, wall);
         }
         for id in &node.health.backends_in_doubt(now) & &node.sessions {
-            node.health.session_passed(id, now);
+            node.health.session_passed(id, "imap", now);
         }
         for step in steps {
             match step {
