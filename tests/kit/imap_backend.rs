@@ -156,6 +156,11 @@ impl Backend {
         self.door.greeting.lock()
     }
 
+    /// The next `count` sessions that send STATUS never respond again.
+    pub fn hang_at_status(&self, count: usize) {
+        self.door.hangs.store(count, Ordering::SeqCst);
+    }
+
     /// How many connections wait for their greeting.
     pub fn ungreeted(&self) -> usize {
         self.door.ungreeted.load(Ordering::SeqCst)
@@ -206,9 +211,19 @@ struct Door {
     delay: Mutex<Duration>,
     inside: AtomicUsize,
     most: AtomicUsize,
+    /// The sessions that are still to hang at STATUS.
+    hangs: AtomicUsize,
 }
 
 impl Door {
+    fn takes_hang(&self) -> bool {
+        self.hangs
+            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| {
+                left.checked_sub(1)
+            })
+            .is_ok()
+    }
+
     fn pass(&self) {
         let inside = self.inside.fetch_add(1, Ordering::SeqCst) + 1;
         self.most.fetch_max(inside, Ordering::SeqCst);
@@ -251,6 +266,9 @@ impl Talk {
             }
             if line.contains(" LOGIN ") {
                 self.door.pass();
+            }
+            if line.contains(" STATUS ") && self.door.takes_hang() {
+                return std::io::copy(&mut stream, &mut std::io::sink()).map(drop);
             }
             let answer = self.answer(line);
             stream.get_mut().write_all(answer.as_bytes())?;

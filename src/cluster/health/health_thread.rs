@@ -564,6 +564,9 @@ impl Worker {
             return;
         };
         let probe = probing.probe;
+        if matches!(event, Event::Connected(_)) && self.health.is_failing(probe) {
+            self.setup.mail.session_probes.note_reachable(probe.backend);
+        }
         let result = match event {
             Event::Connected(_) if self.health.probes_host_only(probe) => Some(Ok(())),
             event => probing.running.handle(event, &mut *self.io),

@@ -15,6 +15,7 @@
 //! | [`weights`] | the weights of a slow start, and how the operator's comes back |
 //! | `common_failures` | checks that fail at too many backends at once |
 //! | `not_accepting` | backends that are full, and keep their sessions |
+//! | `probe_budget` | how many sessions the probes of such a backend may cost |
 //! | `flush` | when the users of a backend that is down leave it |
 //! | `standby` | when a standby lifts the floor |
 //! | `relapse` | backends that go up and down |
@@ -44,6 +45,7 @@ mod fence;
 mod flush;
 pub mod marks;
 mod not_accepting;
+mod probe_budget;
 mod recalled;
 mod relapse;
 pub mod rows;
@@ -58,6 +60,7 @@ pub use check::{Failure, Rhythm, State, Watch};
 pub use decision::{Decision, Obstacle};
 pub use fence::FenceStatus;
 pub use marks::Marks;
+pub use probe_budget::ProbeBudget;
 pub use rows::Row;
 pub use votes::Votes;
 

@@ -48,6 +48,15 @@ impl Health {
         watches.map(|(probe, _)| probe.backend).collect()
     }
 
+    /// Whether this check votes, and its last probe has failed. A connection for the next one shows that the
+    /// network works, so the backend gets a new [`ProbeBudget`](super::ProbeBudget).
+    pub fn is_failing(&self, probe: Probe) -> bool {
+        self.watches.get(&probe).is_some_and(|watch| {
+            let plan = &self.policy.checks[probe.check];
+            plan.failover && watch.in_trouble().is_some()
+        })
+    }
+
     /// Whether too few others find a backend good to outvote a failure. Otherwise only this proxy's path to it may be
     /// cut. A probe would then end a silent session, which outlasts the cut if nothing is sent.
     fn may_get_quorum(&self, backend: BackendId, view: &View, now: Mono) -> bool {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use homing_core::Mono;
+use homing_core::health::ProbeBudget;
 use homing_mail::Protocol;
 use homing_wire::identity::BackendId;
 use parking_lot::Mutex;
@@ -23,18 +24,26 @@ const AT_A_TIME: usize = 2;
 pub struct SessionProbes {
     /// When each backend has last passed one in each protocol, until the health thread takes that.
     passes: Mutex<BTreeMap<(BackendId, &'static str), Mono>>,
+    budget: Mutex<ProbeBudget>,
     turn: AtomicUsize,
 }
 
 impl SessionProbes {
-    /// Begins probes in some sessions at a backend. A session ignores a probe while it has an open one.
+    /// Begins probes in some sessions at a backend. A session with an open probe only checks whether that has arrived.
     pub fn begin(&self, backend: BackendId, registry: &Registry) {
         let mut sessions = registry.sessions.sample_at(backend);
         sessions.retain(|live| !live.about.protocol.is_task() && !live.is_kicked());
+        let charged = Vec::from_iter(
+            sessions
+                .iter()
+                .filter(|live| self.is_charged(live))
+                .cloned(),
+        );
         sessions.sort_by_cached_key(|live| rank(live));
         sessions.truncate(CANDIDATES);
         let first = self.turn.fetch_add(AT_A_TIME, Ordering::Relaxed) % sessions.len().max(1);
-        for live in sessions.iter().cycle().skip(first).take(AT_A_TIME) {
+        let next = sessions.iter().cycle().skip(first).take(AT_A_TIME);
+        for live in charged.iter().chain(next) {
             if let SessionOwner::Thread {
                 thread,
                 client: Token::Client(key),
@@ -45,8 +54,36 @@ impl SessionProbes {
         }
     }
 
+    fn is_charged(&self, live: &LiveSession) -> bool {
+        self.budget
+            .lock()
+            .is_charged(live.about.backend, live.position.number)
+    }
+
+    /// Whether the session may send a probe's command: see [`ProbeBudget`].
+    pub(crate) fn charge(&self, live: &LiveSession) -> bool {
+        self.budget
+            .lock()
+            .charge(live.about.backend, live.position.number)
+    }
+
+    /// The backend's host has acknowledged all that the session has sent.
+    pub(crate) fn refund(&self, live: &LiveSession) {
+        self.budget
+            .lock()
+            .refund(live.about.backend, live.position.number);
+    }
+
+    /// The network to a backend works, so further probes cost no session.
+    pub fn note_reachable(&self, backend: BackendId) {
+        self.budget.lock().reset(backend);
+    }
+
     pub(crate) fn note_pass(&self, live: &LiveSession, now: Mono) {
         let about = &live.about;
+        if about.protocol == SessionProtocol::Login(Protocol::Imap) {
+            self.note_reachable(about.backend);
+        }
         self.passes
             .lock()
             .insert((about.backend, about.protocol.name()), now);

@@ -9,6 +9,7 @@ use homing_wire::identity::BackendId;
 use super::observation::trace_bytes;
 use super::session::{ClientFlow, Relay, RelayEnd};
 use crate::sockets::buffers::Side;
+use crate::sockets::lingering::untaken;
 use crate::thread::context::SessionContext;
 
 impl Relay {
@@ -34,7 +35,12 @@ impl Relay {
         backend: BackendId,
         context: &mut SessionContext<'_>,
     ) -> ControlFlow<RelayEnd> {
-        if self.entered.live().about.backend != backend
+        let live = self.entered.live();
+        let probes = &context.link.proxy.session_probes;
+        if untaken(&self.backend, context.io) == 0 {
+            probes.refund(live);
+        }
+        if live.about.backend != backend
             || self.client.has_finished()
             || self.ends_gracefully
             || self.entered.is_kicked()
@@ -43,6 +49,9 @@ impl Relay {
             return Continue(());
         }
         let (probe, command) = SessionProbe::begin(&self.scanner);
+        if !command.is_empty() && !probes.charge(live) {
+            return Continue(());
+        }
         self.extras.get_or_insert_default().probe = Some(probe);
         if !command.is_empty() {
             self.client_flow = ClientFlow::Open;

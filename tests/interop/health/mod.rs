@@ -25,6 +25,7 @@ mod operators;
 mod own_network;
 mod partial;
 mod rig;
+mod session_probes;
 mod three;
 mod tls;
 mod wedged;
