@@ -268,6 +268,7 @@ fn the_evidence_of_a_thousand_backends_fits_the_ring_and_keeps_the_one_that_fail
         usage: BackendUse::InUse,
         users: 20_000,
         check: CheckResult::Passes,
+        exception: None,
     });
     let evidence = ProxyEvidence {
         outcomes: log.rows(at(2)),

@@ -8,6 +8,7 @@ use super::document::{Answer, UnknownProxy};
 use super::silence::Pause;
 use super::watched::Watched;
 use crate::ring_report::{MAX_ROW_BYTES, fitting};
+use homing_wire::health::RecoveryException;
 use homing_wire::identity::BackendId;
 use homing_wire::outcomes::{Fault, OutcomeRow, UserSample};
 
@@ -83,6 +84,9 @@ pub struct BackendEvidence {
     pub users: u64,
     /// The result of this proxy's checks.
     pub check: CheckResult,
+    /// Why health does not restore the service there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exception: Option<RecoveryException>,
 }
 
 /// A fault in a proxy's own state, which shows without any client.
@@ -146,8 +150,9 @@ impl ProxyEvidence {
         watched
             .certificates
             .sort_by_key(|certificate| (certificate.used_for, certificate.expires));
-        self.backends
-            .sort_by_key(|backend| backend.check == CheckResult::Passes);
+        self.backends.sort_by_key(|backend| {
+            backend.check == CheckResult::Passes && backend.exception.is_none()
+        });
         let mut room = MAX_ROW_BYTES;
         keep_within(&mut self.warnings, MAX_ROW_BYTES / 32, &mut room);
         keep_within(&mut self.closed_tags, MAX_ROW_BYTES / 32, &mut room);

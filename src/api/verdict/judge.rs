@@ -7,7 +7,7 @@ use super::document::{Answer, Cause, Condition, Culprit, CulpritKind, Finding, V
 use super::evidence::TierEvidence;
 use super::outcomes::{FAILING_PER_SERVED, is_delivery, users_with};
 use super::symptom::{Place, Symptom};
-use super::{backends, certificates, outcomes, proxies, text, tls_checks};
+use super::{backends, certificates, outcomes, proxies, recovery, text, tls_checks};
 use homing_wire::outcomes::{HOLD, UserOutcome, UserSample};
 
 /// Most findings in a verdict. The conditions of backends and proxies are always complete.
@@ -29,6 +29,7 @@ pub fn judge(tier: &TierEvidence, previous: Option<&Verdict>) -> Option<Verdict>
         symptoms.extend(proxies::unresponsive(tier, &previous.unknown_proxies));
     }
     symptoms.extend(certificates::symptoms(tier));
+    symptoms.extend(recovery::symptoms(tier));
     let worst = if is_total_outage(&symptoms, tier) {
         Answer::No
     } else {
@@ -128,7 +129,12 @@ fn findings(symptoms: &[Symptom<'_>], worst: Answer) -> Vec<Finding> {
             Cause::ProxyWarning | Cause::CertificateInvalid | Cause::CertificateExpires
         );
         let is_unproven = symptom.answer == Answer::AtRisk && !symptom.failing.is_empty();
-        let subject = (is_specific || is_unproven).then_some(&symptom.detail);
+        let subject = if symptom.cause == Cause::ManualOverride {
+            // Each is named, with the command that ends it.
+            Some(&symptom.next_command)
+        } else {
+            (is_specific || is_unproven).then_some(&symptom.detail)
+        };
         alike
             .entry((symptom.cause, kind, symptom.template, subject))
             .or_default()

@@ -8,6 +8,7 @@
 //! | `evidence`, `watched` | what each proxy reports |
 //! | `outcomes`, `unproven`, `silence` | the rules for real logins and deliveries |
 //! | `backends`, `tls_checks`, `proxies`, `certificates` | the rules that need no clients |
+//! | `recovery` | why health leaves a backend as it is |
 //! | `symptom` | what a rule finds at one backend or proxy |
 //! | `judge` | joins the symptoms |
 //! | `document`, `text` | the verdict as all views get it |
@@ -19,6 +20,7 @@ mod evidence;
 mod judge;
 mod outcomes;
 mod proxies;
+mod recovery;
 mod silence;
 mod symptom;
 mod text;

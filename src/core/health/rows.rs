@@ -5,6 +5,7 @@ use super::votes::{Insight, Tally};
 use super::{Decision, Health, Kind, Mark, MarkLine, Probe, State, Watch};
 use crate::times::Took;
 use crate::{Mono, Wall};
+use homing_wire::health::RecoveryException;
 use homing_wire::identity::BackendId;
 
 /// A check of a backend, as this proxy sees it.
@@ -109,6 +110,15 @@ impl State {
 }
 
 impl Row {
+    /// Why health does not restore the service at the backend, as far as this check shows.
+    pub fn exception(&self) -> Option<RecoveryException> {
+        match self.decision {
+            Decision::Held if !self.down => Some(RecoveryException::HeldUp),
+            Decision::Held | Decision::DownByHand => Some(RecoveryException::HeldDown),
+            _ => None,
+        }
+    }
+
     /// Who decides about the backend's state: `auto`, `health` (which has it down, or is bringing it back) or
     /// `hand`.
     pub fn set_by(&self) -> &'static str {

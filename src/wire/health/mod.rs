@@ -6,9 +6,11 @@
 //! | module | what it is about |
 //! |---|---|
 //! | `default_check` | the checks that a witness takes from a proxy |
+//! | `exception` | why health does not restore the service at a backend |
 //! | `fence` | the lines of the fence command |
 
 mod default_check;
+mod exception;
 mod fence;
 #[cfg(test)]
 mod tests;
@@ -22,6 +24,7 @@ use super::ring::MemberId;
 use crate::identity::BackendId;
 
 pub use default_check::{CheckTls, DefaultCheck};
+pub use exception::RecoveryException;
 pub use fence::{FenceLock, FenceOutcome, FenceResult};
 
 /// Major version; another one is refused.

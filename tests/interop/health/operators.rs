@@ -46,6 +46,33 @@ fn states_that_were_set_by_hand_stay_until_they_are_released() {
 }
 
 #[test]
+fn enable_leaves_a_backend_to_health_and_the_status_names_each_override() {
+    let tier = checked_mocks(4).start();
+    let (homing, first) = (&tier.proxies[0], tier.backend_ip(0));
+    tier.answer(0, &["backend", "health", "hold", &tier.backend(1)]);
+    tier.answer(0, &["backend", "disable", &tier.backend(2)]);
+    tier.backends[0].be(Mood::Busy);
+    homing.wait_down(first, true);
+    tier.answer(0, &["backend", "enable", &tier.backend(0)]);
+    homing.wait_down(first, true);
+    let (_, _, notes) = tier.run(0, &["status"]);
+    let overrides = Vec::from_iter(
+        notes
+            .lines()
+            .filter(|line| line.contains("manual override")),
+    );
+    assert_eq!(overrides.len(), 2, "{notes}");
+    assert!(
+        overrides[0].ends_with(&format!("health release {}", tier.backend(1))),
+        "{notes}"
+    );
+    assert!(
+        overrides[1].ends_with(&format!("backend enable {}", tier.backend(2))),
+        "{notes}"
+    );
+}
+
+#[test]
 fn rows_say_what_is_so() {
     let tier = checked_mocks(4).set("health_slow_start", "\"4 s\"").start();
     let (homing, mocks) = (&tier.proxies[0], &tier.backends);

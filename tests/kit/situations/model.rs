@@ -83,6 +83,7 @@ impl Stage {
             usage: BackendUse::InUse,
             users: 20,
             check: CheckResult::Passes,
+            exception: None,
         });
         let proxy = ProxyEvidence {
             backends: backends.collect(),

@@ -1,0 +1,50 @@
+//! Names what keeps health from a failover or a return, and the remedy.
+//!
+//! These findings are only listed. What users suffer meanwhile has its own finding.
+
+use std::collections::BTreeMap;
+
+use super::document::{Answer, Cause};
+use super::evidence::TierEvidence;
+use super::symptom::{Place, Symptom};
+use homing_wire::health::RecoveryException;
+use homing_wire::identity::BackendId;
+
+/// One symptom for each backend. Where the proxies differ, the exception that is declared first counts.
+pub(super) fn symptoms(tier: &TierEvidence) -> impl Iterator<Item = Symptom<'_>> {
+    let mut exceptions = BTreeMap::new();
+    for backend in tier.members().flat_map(|(_, evidence)| &evidence.backends) {
+        if let Some(exception) = backend.exception {
+            let first = exceptions.entry(backend.id).or_insert(exception);
+            *first = exception.min(*first);
+        }
+    }
+    exceptions
+        .into_iter()
+        .filter_map(|(id, exception)| symptom(id, exception))
+}
+
+fn symptom<'a>(id: BackendId, exception: RecoveryException) -> Option<Symptom<'a>> {
+    let note = |cause, template, command: &str| {
+        Some(Symptom::new(
+            Place::Backend(id),
+            Answer::Yes,
+            cause,
+            template,
+            command,
+        ))
+    };
+    match exception {
+        RecoveryException::HeldUp => note(
+            Cause::ManualOverride,
+            "a manual override keeps {} in service, even if it fails",
+            &format!("homing backend health release {id}"),
+        ),
+        RecoveryException::HeldDown => note(
+            Cause::ManualOverride,
+            "a manual override keeps {} out of service",
+            &format!("homing backend enable {id}"),
+        ),
+        RecoveryException::Unknown => None,
+    }
+}
