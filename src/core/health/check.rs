@@ -84,6 +84,8 @@ pub struct Watch {
     failures_since_sign: Option<u32>,
     /// When the last probe began that has ended, or could not be made.
     pub probed: Option<Mono>,
+    /// The failure of a probe that began earlier is no vote.
+    valid_from: Mono,
     /// When the last probe began.
     begun: Mono,
     /// When the next probe begins.
@@ -111,6 +113,7 @@ impl Watch {
             sign_of_life: None,
             failures_since_sign: None,
             probed: None,
+            valid_from: now,
             begun: now,
             next: now.after(random % rhythm.interval.max(1)),
             running: false,
@@ -143,10 +146,19 @@ impl Watch {
         self.error = Some(why);
     }
 
+    /// The backend may just have been repaired. A check that has failed probes it at once, and abstains until then.
+    pub fn recheck(&mut self, now: Mono) {
+        if self.state == State::Down {
+            self.valid_from = now;
+            self.next = now;
+        }
+    }
+
     /// What the check says now. A backend that is good or bad and whose last probe says the opposite may be changing.
     pub fn says(&self) -> Verdict {
         match (self.state, self.failing) {
             (State::Up, None) => Verdict::Good,
+            _ if self.probed < Some(self.valid_from) => Verdict::Unknown,
             (State::Down, failing) if failing.is_some() || self.by_share => Verdict::Failed,
             _ => Verdict::Unknown,
         }

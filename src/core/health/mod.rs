@@ -221,6 +221,8 @@ pub struct Health {
     wishes: Vec<(BackendId, Kind)>,
     /// Weights that operators want backends to have during their slow start.
     weighed: BTreeMap<BackendId, u32>,
+    /// The backends that were down or under a manual override at the last look.
+    exempt: BTreeSet<BackendId>,
     /// What was decided last.
     decisions: BTreeMap<BackendId, Decision>,
     obstacle: Option<Obstacle>,
@@ -247,6 +249,7 @@ impl Health {
             fence: fence::Fence::default(),
             wishes: Vec::new(),
             weighed: BTreeMap::new(),
+            exempt: BTreeSet::new(),
             decisions: BTreeMap::new(),
             obstacle: None,
             steps: Vec::new(),
@@ -522,6 +525,7 @@ impl Health {
         self.heed_weights(&view, now);
         self.take_recalled(view.handshaked, &view.backends, now);
         self.asked.retain(|backend, _| is_there(*backend));
+        self.recheck_enabled(&view);
         self.forget_flushes(&view);
         self.find_common(&view, now);
         self.name_tags_left_alone(&view);
@@ -530,6 +534,21 @@ impl Health {
         self.tend_fence(&view, now);
         self.view = Some(view);
         std::mem::take(&mut self.steps)
+    }
+
+    /// An operator enables a backend right after its repair. The failures from before must not have it fenced again.
+    fn recheck_enabled(&mut self, view: &View) {
+        self.exempt.retain(|id| view.backends.contains_key(id));
+        for (&id, backend) in &view.backends {
+            if backend.down || self.marks.get(id).kind == Kind::Held {
+                self.exempt.insert(id);
+            } else if self.exempt.remove(&id) {
+                for (_, watch) in self.watches.range_mut(Probe::all_of(id)) {
+                    watch.recheck(self.now);
+                }
+                self.news += 1;
+            }
+        }
     }
 
     /// Begins to watch backends that are new, and forgets those that are gone.

@@ -448,3 +448,20 @@ fn a_tied_vote_keeps_no_users_on_another_backend_that_is_dead() {
         assert_eq!(world.nodes[0].list[&ip(2)].users, 0);
     }
 }
+
+#[test]
+fn a_backend_that_is_enabled_before_its_next_probe_stays_up() {
+    let mut policy = policy();
+    policy.checks[0].rhythm.interval *= 10;
+    let mut world = World::new(3, 4, &policy);
+    world.fail(1);
+    world.run(10 * SOON);
+    assert_eq!(world.down(0), [1]);
+    world.mend(1);
+    world.nodes[0].health.hold(ip(1));
+    world.carry_out(0, Request::Command(TierCommand::Up(ip(1))));
+    world.nodes[0].health.release(ip(1));
+    let before = world.request_count();
+    world.run(10 * SOON);
+    assert_eq!(world.request_count(), before);
+}
