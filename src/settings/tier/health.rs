@@ -80,7 +80,8 @@ pub(crate) fn read(
 /// A witness checks IMAP until a proxy has told it its checks ([`Config::checks_after`]).
 ///
 /// LMTP gets one unless the file checks its port. That one only raises an alert: a flood of mail can exhaust the port
-/// of a backend that serves IMAP well, and moving its users would carry the flood to the next.
+/// of a backend that serves IMAP well, and moving its users would carry the flood to the next. For submission see
+/// [`only_alert_for_submission`].
 ///
 /// A tag with settings of its own gets its own checks, and the others leave it out. `has_names`: the tier has named
 /// backends.
@@ -118,13 +119,14 @@ fn with_usual(written: Vec<HealthCheck>, config: &Config, has_names: bool) -> Ve
         }
         Some(check)
     };
-    let mut checks = match config.has_usual_checks {
-        true => served(config)
+    let mut checks = written;
+    if config.has_usual_checks {
+        checks = served(config)
             .chain(config.is_voting_witness().then_some(MailProtocol::Imap))
-            .filter_map(|it| usual(it.name(), config.backend_port(it)))
-            .collect(),
-        false => written,
-    };
+            .filter_map(|served| usual(served.name(), config.backend_port(served)))
+            .collect();
+        only_alert_for_submission(&mut checks);
+    }
     if let Some(mut lmtp) = lmtp_port(config).and_then(|port| usual("lmtp", port))
         && !checks
             .iter()
@@ -139,6 +141,19 @@ fn with_usual(written: Vec<HealthCheck>, config: &Config, has_names: bool) -> Ve
         check.tls_certificate = config.certificate_for_backends();
     }
     checks
+}
+
+/// Takes the failover from the default checks of submission, if IMAP or POP3 is checked too. Submission may be another
+/// program, such as Postfix, whose failure must not end the sessions of a healthy mailbox server or fence its host.
+pub(super) fn only_alert_for_submission(defaults: &mut [HealthCheck]) {
+    let checks_mailboxes = defaults
+        .iter()
+        .any(|check| matches!(check.protocol, Protocol::Imap | Protocol::Pop3));
+    for check in defaults {
+        if checks_mailboxes && check.protocol == Protocol::Submission {
+            check.failover = false;
+        }
+    }
 }
 
 /// Makes a usual check verify certificates, if logins do so at all backends and a check can have their CAs. A named

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use homing_wire::health::DefaultCheck;
 
-use super::health::{new, protocol};
+use super::health::{new, only_alert_for_submission, protocol};
 use crate::{CheckTls, Config, HealthCheck};
 
 impl Config {
@@ -42,7 +42,10 @@ impl Config {
             check.tag.clone_from(&told.tag);
             Some(check)
         };
-        told.iter().filter_map(adopt).collect()
+        let mut checks = Vec::from_iter(told.iter().filter_map(adopt));
+        // A proxy of 1.1.0 tells its check of submission too.
+        only_alert_for_submission(&mut checks);
+        checks
     }
 
     /// Certificates are files of this machine. So they are verified and shown as the witness's own settings say.

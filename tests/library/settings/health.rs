@@ -4,7 +4,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use homing::settings::table::{HEALTH_KEYS, Reload};
-use homing::settings::{CheckTls, HealthCheck, Loaded, Problem, Sockets, diff, parse, reference};
+use homing::settings::{
+    CheckTls, Config, HealthCheck, Loaded, Problem, Sockets, diff, parse, reference,
+};
 use homing_mail::health_check::Protocol;
 use homing_mail::sasl::Mechanism;
 
@@ -110,6 +112,50 @@ fn with_mail_readers_their_services_are_checked_unless_the_settings_say_what() {
     );
     let votes = "[[listener]]\ntype = 'health'\naddress = '10.1.0.2:9092'\n";
     assert_eq!(warnings(&format!("{ring}{imap}{votes}")), 0);
+}
+
+fn serving(protocols: &[&str], tables: &str) -> Config {
+    let listener = |protocol| format!("[[listener]]\ntype = '{protocol}'\n");
+    let listeners = String::from_iter(protocols.iter().map(listener));
+    read(&(listeners + tables)).unwrap().settings
+}
+
+/// The names of the checks that cause no failover.
+fn only_alerting(checks: &[HealthCheck]) -> Vec<&str> {
+    let alerting = checks.iter().filter(|check| !check.failover);
+    alerting.map(|check| check.name.as_str()).collect()
+}
+
+#[test]
+fn the_default_check_of_submission_only_alerts_beside_imap_or_pop3() {
+    let tag = "[[tag]]\nname = 'new'\nsubmission_backend_port = 465\n";
+    let written =
+        "[[health_check]]\nprotocol = 'imap'\n[[health_check]]\nprotocol = 'submission'\n";
+    for (other, tables, expected) in [
+        ("imap", "", &["submission-587"][..]),
+        ("pop3", tag, &["submission-587", "submission-465@new"]),
+        ("managesieve", "", &[]),
+        ("imap", written, &[]),
+    ] {
+        let checks = serving(&["submission", other], tables).health_checks;
+        assert_eq!(only_alerting(&checks), expected, "{other} {tables}");
+    }
+}
+
+#[test]
+fn a_witness_votes_on_submission_only_where_it_is_served_alone() {
+    let witness = "director_servers = '10.1.0.2 10.1.0.3'\n\
+                   [[listener]]\ntype = 'ring'\naddress = '10.1.0.2:9090'\n\
+                   [[listener]]\ntype = 'health'\naddress = '10.1.0.2:9092'\n";
+    let witness = read(witness).unwrap().settings;
+    let told = |protocols: &[&str]| serving(protocols, "").default_checks();
+    // A witness of 1.1.0 votes on all that it is told.
+    assert_eq!(told(&["imap", "submission"]), told(&["imap"]));
+    let alone = witness.checks_after(&told(&["submission"]));
+    assert!(alone[0].protocol == Protocol::Submission && alone[0].failover);
+    // A proxy of 1.1.0 tells both.
+    let both = witness.checks_after(&[told(&["imap"]), told(&["submission"])].concat());
+    assert_eq!(only_alerting(&both), ["submission-587"]);
 }
 
 #[test]

@@ -1,22 +1,26 @@
-//! The default health check of the backends' LMTP port.
+//! The default health checks that only alert: those of LMTP and submission.
 
 use std::sync::Arc;
 
 use crate::process::lmtp::volume::serve;
+use crate::process::rig::services::{SUBMISSION, Service};
 use crate::process::rig::stage::{Stage, give, lone, order};
 use homing_kit::imap_backend::{Backend, OFFER};
+use homing_kit::networks::Network;
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::wait_until;
 
 /// The test waits for three probes, which are ten seconds apart.
 #[test]
-fn a_failing_lmtp_port_raises_an_alert_and_moves_nobody() {
+fn a_failing_lmtp_or_submission_port_raises_an_alert_and_moves_nobody() {
     let backend = |number, address: std::net::SocketAddr| {
         if number > 0 {
             serve((address.ip(), 10_024).into(), false, &Arc::default());
+            Service::start(SUBMISSION, (address.ip(), 10_587).into());
         }
         Backend::start(address, OFFER, number)
     };
+    let front = Network::claim();
     let stage = Stage::with_backends(3, backend, |site| {
         let listener = format!(
             "[[listener]]\ntype = \"lmtp\"\npath = {:?}\n",
@@ -25,6 +29,8 @@ fn a_failing_lmtp_port_raises_an_alert_and_moves_nobody() {
         lone(site)
             .set("lmtp_backend_port", "10024")
             .append(&listener)
+            .set("submission_backend_port", "10587")
+            .listen("submission", (front.address(1), 1587).into(), "")
     });
     let failing = stage.network.address(11).to_string();
     give(&stage.homing, &["move", "ann", &failing]);
@@ -35,17 +41,22 @@ fn a_failing_lmtp_port_raises_an_alert_and_moves_nobody() {
         ))
     };
     let is_zero = |lines: Vec<String>| matches!(&lines[..], [line] if line.ends_with(" 0.0"));
-    // HomingBackendFailsCheck fires on it.
-    wait_until("the check fails", || {
-        is_zero(metric("check_up", ",check=\"lmtp-10024\""))
-    });
+    for check in ["lmtp-10024", "submission-10587"] {
+        // HomingBackendFailsCheck fires on it.
+        wait_until("the check fails", || {
+            is_zero(metric("check_up", &format!(",check=\"{check}\"")))
+        });
+        stage
+            .homing
+            .wait_said(&format!("backend {failing} fails check {check}"));
+        let (_, status) = order(&stage.homing.site, &["status"]);
+        assert!(
+            status.contains(&format!("is in service, but fails check {check}")),
+            "{status}"
+        );
+    }
     assert!(is_zero(metric("votes_failed", "")));
     assert!(is_zero(metric("down_by_health", "")));
-    stage
-        .homing
-        .wait_said(&format!("backend {failing} fails check lmtp-10024"));
-    let (_, status) = order(&stage.homing.site, &["status"]);
-    assert!(status.contains("lmtp-10024"), "{status}");
     assert_eq!(ann.ask("b NOOP"), "b OK done NOOP");
     assert_eq!(stage.home("ann"), 0);
 }
