@@ -17,6 +17,7 @@ use super::handshake::choose_records;
 use super::route;
 use super::state::{Login, LoginEnd};
 use crate::backend::link::Caller;
+use crate::backend::secured::ServerRole;
 use crate::backend::unreachable::is_silence;
 use crate::limits::backend_turns::Contact;
 use crate::sockets::buffers::{Side, Width};
@@ -163,7 +164,8 @@ impl Login {
         if input.is_secured {
             *handshake = None;
             if let Some(address) = self.session.backend() {
-                context.link.secured.note(address);
+                let role = ServerRole::of(self.client.service.policy.protocol);
+                context.link.secured.note(address, role);
             }
             self.session.backend_secured();
         }

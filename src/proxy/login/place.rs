@@ -142,7 +142,7 @@ impl Login {
     fn find_backend(
         &mut self,
         context: &mut SessionContext<'_>,
-    ) -> Result<UserBackend, HomeFailure> {
+    ) -> Result<UserBackend<Destination>, HomeFailure> {
         let service = &*self.client.service;
         let answer = match service.pool {
             // A listener's own backends relay outbound mail and open no mailbox, so no home is searched.

@@ -8,6 +8,7 @@ use homing_settings::{BackendTls, Config};
 use homing_wire::identity::{BackendId, BackendService};
 
 use crate::backend::link::BackendLink;
+use crate::backend::secured::ServerRole;
 use crate::backend::tls_choice::with_starttls;
 use crate::config::Service;
 use crate::placement::{Placement, UserBackend};
@@ -23,25 +24,24 @@ pub(super) fn place(
     service: &Service,
     placement: &mut Placement,
     now: Mono,
-) -> UserBackend {
+) -> UserBackend<Destination> {
     let port = port(session, service);
-    let fixed = match session.route().and_then(|route| route.backend) {
-        Some(backend) => Some(placement.at(BackendService::new(backend, port))),
+    let address = match session.route().and_then(|route| route.backend) {
+        Some(backend) => Some(BackendService::new(backend, port)),
         None => match &service.pool {
-            Some(pool) => pool.choose(now).map(|address| placement.at(address)),
+            Some(pool) => pool.choose(now),
             None => {
                 let key = key(session, placement);
-                return match key.map_or(UserBackend::Nowhere, |key| placement.peek(key, port)) {
-                    UserBackend::At(place) => {
-                        UserBackend::At(reached(session, service, placement, place))
-                    }
-                    home => home,
-                };
+                match key.map_or(UserBackend::Nowhere, |key| placement.peek(key)) {
+                    UserBackend::At(backend) => Some(BackendService::new(backend, port)),
+                    UserBackend::Moving => return UserBackend::Moving,
+                    UserBackend::Nowhere => None,
+                }
             }
         },
     };
-    fixed.map_or(UserBackend::Nowhere, |place| {
-        UserBackend::At(reached(session, service, placement, place))
+    address.map_or(UserBackend::Nowhere, |address| {
+        UserBackend::At(reached(session, service, placement, address))
     })
 }
 
@@ -52,8 +52,8 @@ pub(super) fn destination(
     placement: &mut Placement,
     backend: BackendId,
 ) -> Destination {
-    let place = placement.at(BackendService::new(backend, port(session, service)));
-    reached(session, service, placement, place)
+    let address = BackendService::new(backend, port(session, service));
+    reached(session, service, placement, address)
 }
 
 /// The port at which a backend is reached whose tag has no settings of its own.
@@ -92,18 +92,19 @@ fn reached(
     session: &Session,
     service: &Service,
     placement: &mut Placement,
-    place: Destination,
+    address: BackendService,
 ) -> Destination {
     let route = session.route();
-    let backend = place.address.id();
+    let backend = address.id();
+    let role = ServerRole::of(service.policy.protocol);
     let Some(link) = own_link(session, service, placement, backend) else {
-        return with_starttls(route, &service.config, place);
+        return with_starttls(route, &service.config, placement.at(address, role));
     };
     let port = port_by(route, link.config(), service.policy.protocol);
     with_starttls(
         route,
         link.config(),
-        placement.at_by(link, BackendService::new(backend, port)),
+        placement.at_by(link, BackendService::new(backend, port), role),
     )
 }
 

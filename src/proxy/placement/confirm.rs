@@ -75,10 +75,9 @@ mod tests {
             is_local: true,
         };
         let user = placement.key(b"ann");
-        let UserBackend::At(place) = placement.peek(user, 143) else {
+        let UserBackend::At(present) = placement.peek(user) else {
             panic!("the user has no backend");
         };
-        let present = place.address.id();
         for host in [1, 2] {
             let about = about("ann", user.hash.0, host);
             let backend = about.backend;

@@ -22,7 +22,7 @@ use homing_mail::session::Destination;
 
 use self::user_hasher::UserHasher;
 use crate::backend::link::BackendLink;
-use crate::backend::secured::Secured;
+use crate::backend::secured::{Secured, ServerRole};
 use crate::messages::upgrade::Succession;
 use crate::registry::{LiveSession, Registry, SessionInfo, UserPlaces};
 use crate::thread_link::ThreadLink;
@@ -56,10 +56,10 @@ pub(super) struct Placement {
     is_local: bool,
 }
 
-/// Where a mailbox is.
-pub(super) enum UserBackend {
+/// Where a mailbox is. For a login `Place` is a [`Destination`].
+pub(super) enum UserBackend<Place = BackendId> {
     /// The user belongs at this backend.
-    At(Destination),
+    At(Place),
     /// The user is being moved, or this proxy does not know yet where it lives: ask again soon.
     Moving,
     /// The user's backend cannot be determined.
@@ -69,7 +69,7 @@ pub(super) enum UserBackend {
 impl From<UserBackend> for PlaceAnswer {
     fn from(found: UserBackend) -> PlaceAnswer {
         match found {
-            UserBackend::At(place) => PlaceAnswer::At(place.address.id()),
+            UserBackend::At(backend) => PlaceAnswer::At(backend),
             UserBackend::Moving => PlaceAnswer::Moving,
             UserBackend::Nowhere => PlaceAnswer::Refused,
         }
@@ -140,15 +140,20 @@ impl Placement {
         backends.any(|known| known.id == backend && known.shown.down)
     }
 
-    /// A backend that was not chosen here.
-    pub fn at(&self, address: BackendService) -> Destination {
-        let starttls = self.secured.starttls(address);
+    /// The destination for a backend that is reached by the general settings.
+    pub fn at(&self, address: BackendService, role: ServerRole) -> Destination {
+        let starttls = self.secured.starttls(address, role);
         Destination { address, starttls }
     }
 
-    /// The destination for a backend that was not chosen here, and is reached by `link`.
-    pub fn at_by(&self, link: &BackendLink, address: BackendService) -> Destination {
-        let starttls = self.secured.starttls_by(link.config(), address);
+    /// The destination for a backend that is reached by `link`.
+    pub fn at_by(
+        &self,
+        link: &BackendLink,
+        address: BackendService,
+        role: ServerRole,
+    ) -> Destination {
+        let starttls = self.secured.starttls_by(link.config(), address, role);
         Destination { address, starttls }
     }
 
@@ -162,9 +167,9 @@ impl Placement {
     }
 
     /// Where a user lives, or would live. Writes nothing.
-    pub fn peek(&mut self, key: UserKey, port: u16) -> UserBackend {
+    pub fn peek(&mut self, key: UserKey) -> UserBackend {
         match self.places().home(key) {
-            Home::At(backend) => UserBackend::At(self.at(BackendService::new(backend, port))),
+            Home::At(backend) => UserBackend::At(backend),
             Home::Wait(_) => UserBackend::Moving,
             Home::Nowhere => UserBackend::Nowhere,
         }
@@ -196,8 +201,8 @@ impl Placement {
     /// The backend that a user has moved to, if this process can name it at once.
     pub fn new_backend(&mut self, tag: &[u8], mailbox: &[u8]) -> Option<BackendId> {
         let key = self.key_with(tag, mailbox).filter(|_| self.is_local)?;
-        match self.peek(key, 0) {
-            UserBackend::At(place) => Some(place.address.id()),
+        match self.peek(key) {
+            UserBackend::At(backend) => Some(backend),
             UserBackend::Moving | UserBackend::Nowhere => None,
         }
     }

@@ -23,7 +23,7 @@ use super::utf8_offers::Utf8Offers;
 use crate::auth::password_check::PasswordCheck;
 use crate::backend::link::BackendLink;
 use crate::backend::pool::Group;
-use crate::backend::secured::Secured;
+use crate::backend::secured::{Secured, ServerRole};
 use crate::config::{Common, ServiceBuilder};
 use crate::listen::listeners::Listeners;
 use crate::mail_proxy::MailProxy;
@@ -342,7 +342,7 @@ impl CapabilityProbes {
                     known.own = own;
                     let mode = link.config().backend_tls_at(to.port());
                     if offered.starttls || mode == BackendTls::Implicit {
-                        self.secured.note(*to);
+                        self.secured.note(*to, ServerRole::of(*protocol));
                     }
                     known.offered = Some(offered);
                 }

@@ -23,6 +23,7 @@ use super::hold::{Held, Hold, HoldState, TableEntry};
 use super::hold_rules::HoldRules;
 use super::link::RoutedLink;
 use super::passdb::{PassdbAnswer, PassdbQuestion};
+use crate::backend::secured::ServerRole;
 use crate::backend::tls_choice::{starttls_without_password, with_starttls};
 use crate::placement::UserBackend;
 use crate::placement::confirm::{SecondLook, TableAccess};
@@ -289,7 +290,11 @@ impl Client {
         let port = config.routed_backend_port(spec.protocol, spec.address);
         let address = BackendService::new(backend, route.port.or(port).unwrap_or_default());
         let starttls = match HoldRules::of(&self.service).sends_password {
-            true => env.placement.at_by(link, address).starttls,
+            true => {
+                env.placement
+                    .at_by(link, address, ServerRole::Mailbox)
+                    .starttls
+            }
             false => starttls_without_password(config, backend),
         };
         let Destination { starttls, .. } =
@@ -509,8 +514,8 @@ impl Client {
 
 /// Where a user lives, or would live. `None`: no backend ever had the user's tag.
 fn home(key: Option<UserKey>, env: &mut RoutedContext<'_>) -> Result<BackendId, Unplaced> {
-    match key.map_or(UserBackend::Nowhere, |key| env.placement.peek(key, 0)) {
-        UserBackend::At(place) => Ok(place.address.id()),
+    match key.map_or(UserBackend::Nowhere, |key| env.placement.peek(key)) {
+        UserBackend::At(backend) => Ok(backend),
         UserBackend::Moving => Err(Unplaced::Moving),
         UserBackend::Nowhere => Err(no_backend()),
     }

@@ -80,7 +80,7 @@ impl OpenQuestion {
         let answer = match (placement.identity(tag, UserHash(place.hash)), live) {
             _ if *is_fixed => PlaceAnswer::Granted,
             (None, _) => PlaceAnswer::Refused,
-            (Some(key), None) => placement.peek(key, 0).into(),
+            (Some(key), None) => placement.peek(key).into(),
             (Some(_), Some(entered)) => {
                 let access = TableAccess::Claim;
                 SecondLook { entered, access }.confirm_under(tag, placement, now)

@@ -465,7 +465,7 @@ impl PredecessorSessions {
                 _ if placement.is_renamed(about, &mut session.names_seen) => true,
                 // `peek` waits while this process joins its ring: the entry may still come.
                 true => {
-                    matches!(placement.peek(key, 0), UserBackend::At(it) if it.address.id() != about.backend)
+                    matches!(placement.peek(key), UserBackend::At(backend) if backend != about.backend)
                 }
                 false => {
                     placement.look_after(key, about.backend, refresh, now) == PlaceCheck::Elsewhere

@@ -14,7 +14,7 @@ use homing_settings::mail::administers_backends;
 
 use crate::backend::doveadm_passwords::doveadm_passwords;
 use crate::backend::link::{BackendLink, Caller};
-use crate::backend::secured::Secured;
+use crate::backend::secured::{Secured, ServerRole};
 use crate::backend::tls_choice::{logins_need_tls, with_starttls};
 use homing_core::snapshot::Snapshot;
 use homing_dial::backend::{DialPlan, Dialer, TlsPlan, UpstreamTls};
@@ -88,7 +88,9 @@ impl DoveadmAccess {
     ) -> io::Result<DoveadmDial<'a>> {
         let (link, port) = self.link_and_port(tag).ok_or_else(unconfigured)?;
         let address = BackendService::new(backend, port);
-        let starttls = self.secured.starttls_by(link.config(), address);
+        let starttls = self
+            .secured
+            .starttls_by(link.config(), address, ServerRole::Mailbox);
         Ok(self.dial_usual_port(link, Destination { address, starttls }, snapshot))
     }
 
@@ -176,10 +178,10 @@ impl DoveadmAccess {
         route: Option<&Route>,
     ) -> bool {
         let config = self.config(tag);
-        // TLS in one protocol counts for all, so the port does not matter.
-        let usual = self
-            .secured
-            .starttls_by(config, BackendService::new(backend, 0));
+        // TLS at one port of the mailbox server counts for all, so the port does not matter.
+        let usual =
+            self.secured
+                .starttls_by(config, BackendService::new(backend, 0), ServerRole::Mailbox);
         logins_need_tls(route, config, backend, usual)
     }
 

@@ -21,7 +21,7 @@ use super::record::Outcome;
 use crate::auth::password_check::PasswordCheck;
 use crate::backend::kicks::DoveadmAccess;
 use crate::backend::link::{BackendLink, Caller};
-use crate::backend::secured::Secured;
+use crate::backend::secured::{Secured, ServerRole};
 use crate::backend::tls_choice::{starttls_without_password, with_starttls};
 use crate::listen::listeners::Listeners;
 use crate::probes::targets::Targets;
@@ -191,10 +191,12 @@ impl<'a> Planner<'a> {
         let link = self.targets.link_to(address);
         let (dialogue, plan) = match kind {
             CheckedService::Logins(protocol) | CheckedService::Relay(protocol) => {
+                let role = ServerRole::of(protocol);
                 let starttls = self.starttls(
                     &link,
                     address,
-                    self.secured.starttls_by(link.config(), address),
+                    role,
+                    self.secured.starttls_by(link.config(), address, role),
                 );
                 let starttls = starttls.or((!kind.is_of_backend()).then_some(StartTls::Never))?;
                 (
@@ -206,6 +208,7 @@ impl<'a> Planner<'a> {
                 let starttls = self.starttls(
                     &link,
                     address,
+                    ServerRole::Mailbox,
                     starttls_without_password(link.config(), address.id()),
                 )?;
                 let name = || link.name(self.snapshot.host_name(address.id()));
@@ -261,6 +264,7 @@ impl<'a> Planner<'a> {
         &self,
         link: &BackendLink,
         address: BackendService,
+        role: ServerRole,
         usual: StartTls,
     ) -> Option<StartTls> {
         let place = Destination {
@@ -270,7 +274,7 @@ impl<'a> Planner<'a> {
         let starttls = with_starttls(None, link.config(), place).starttls;
         let has_tls = match starttls {
             StartTls::Required => true,
-            StartTls::IfOffered => self.secured.has_had_tls(address.id()),
+            StartTls::IfOffered => self.secured.has_had_tls(link.config(), address, role),
             StartTls::Never => link.config().backend_tls_at(address.port()) == BackendTls::Implicit,
         };
         has_tls.then_some(starttls)
