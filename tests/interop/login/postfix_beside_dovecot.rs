@@ -5,6 +5,7 @@ use std::net::TcpStream;
 
 use homing_kit::authority::Authority;
 use homing_kit::e2e::{Dovecot, LoginMode, PostfixInstance, Version, start_dovecot};
+use homing_kit::manual;
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::wait_until;
 use homing_kit::tier::{IMAP_BACKEND_PORT, Tier};
@@ -98,10 +99,12 @@ fn starttls_of_postfix_is_required_of_postfix_alone() {
 fn with_a_table_for_submission_a_stopped_postfix_causes_a_failover() {
     let mut tier = dovecots(2);
     let mut postfixes = Vec::from([0, 1].map(|backend| start_postfix(&tier, backend, "may")));
-    let tables = format!(
-        "[[health_check]]\nprotocol = \"imap\"\nport = {IMAP_BACKEND_PORT}\n\
-         [[health_check]]\nprotocol = \"submission\"\nport = {SUBMISSION_PORT}\ninterval = \"1 s\"\n"
-    );
+    let tables = manual::block("docs/guides/health-checks.md", "toml", "submission")
+        .replace("port = 143", &format!("port = {IMAP_BACKEND_PORT}"))
+        .replace(
+            "port = 587",
+            &format!("port = {SUBMISSION_PORT}\ninterval = \"1 s\""),
+        );
     tier.proxies.push(tier.settings(0).append(&tables).start());
     let mut ann = log_in_by_imap(&tier);
     let old = tier.backend_of(0, "ann").unwrap();
