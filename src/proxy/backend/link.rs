@@ -213,6 +213,11 @@ impl BackendLink {
         (marks != self.marks).then_some(marks)
     }
 
+    /// Whether both links have read the same versions of the same files.
+    pub(crate) fn has_same_files(&self, other: &BackendLink) -> bool {
+        self.marks == other.marks
+    }
+
     /// Reads the files again.
     ///
     /// # Errors

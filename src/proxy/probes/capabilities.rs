@@ -16,7 +16,6 @@ use homing_wire::identity::{BackendId, BackendService};
 use homing_wire::words::counted;
 
 use super::auth_offers::Offers;
-use super::client_authorities;
 use super::common_offer::TagOffers;
 use super::targets::{Target, Targets, expects_haproxy};
 use super::utf8_offers::Utf8Offers;
@@ -28,7 +27,6 @@ use crate::config::{Common, ServiceBuilder};
 use crate::listen::listeners::Listeners;
 use crate::mail_proxy::MailProxy;
 use crate::routed::take_saved_duplicates;
-use crate::tls::certificate_files::Mark;
 use homing_core::Mono;
 use homing_dial::backend::{InquiryResult, UpstreamError, inquire_all};
 use homing_os::clock;
@@ -71,8 +69,6 @@ pub(super) struct CapabilityProbes {
     link: Arc<BackendLink>,
     /// How many backends of each group had answered at the last log line.
     counted: BTreeMap<Group, usize>,
-    /// Files of authorities that cannot be used, as they were then.
-    refused: Vec<Mark>,
     proxy: Arc<MailProxy>,
     /// What Dovecot's auth offers.
     offers: Offers,
@@ -94,7 +90,6 @@ impl CapabilityProbes {
             secured,
             known: BTreeMap::new(),
             counted: BTreeMap::new(),
-            refused: Vec::new(),
             proxy,
             offers: Offers::default(),
             utf8: Utf8Offers::default(),
@@ -103,15 +98,9 @@ impl CapabilityProbes {
 
     /// Probes until the sender of `stopped` is dropped.
     pub fn work(mut self, stopped: &Receiver<()>) {
-        // It looks for changes in directories of CA certificates.
-        sandbox::confine(Files::Listings, None);
+        sandbox::confine(Files::None, None);
         self.look_first();
-        let mut refused_for_clients = Vec::new();
         loop {
-            self.renew_authorities();
-            client_authorities::renew(&self.listeners, &mut refused_for_clients);
-            client_authorities::check_crls(&self.listeners, &self.proxy.tls.crls);
-            self.listeners.with_services(|it| it.tickets.expire());
             self.offers.look(&self.listeners, PROBE_TIMEOUT);
             self.proxy
                 .unreachable
@@ -162,36 +151,12 @@ impl CapabilityProbes {
         self.tell_trust();
     }
 
-    /// Reads the files of authorities again that have changed.
-    fn renew_authorities(&mut self) {
-        let link = self.listeners.link();
-        let Some(marks) = link.news().filter(|marks| *marks != self.refused) else {
-            return;
-        };
-        match link.again() {
-            Ok(new) => {
-                self.listeners.change(|config| {
-                    // A reload may have been faster.
-                    let is_known = Arc::ptr_eq(&config.link, &link);
-                    if is_known {
-                        config.link = Arc::new(new);
-                    }
-                    is_known
-                });
-                tracing::info!("the CA certificates for backends were reloaded");
-                self.known.values_mut().for_each(|it| it.next = Mono(0));
-            }
-            Err(error) => {
-                tracing::error!("the CA certificates for backends were not reloaded: {error}");
-                self.refused = marks;
-            }
-        }
-    }
-
     fn look(&mut self, stopped: &Receiver<()>) {
         let old = replace(&mut self.link, self.listeners.link());
-        // A reload may have changed how a tag is reached.
-        if !Arc::ptr_eq(&old, &self.link) && (old.has_tags() || self.link.has_tags()) {
+        // A reload may have changed how a tag is reached, or which certificates are valid.
+        if !Arc::ptr_eq(&old, &self.link)
+            && (old.has_tags() || self.link.has_tags() || !old.has_same_files(&self.link))
+        {
             self.known.values_mut().for_each(|it| it.next = Mono(0));
         }
         let targets = self.targets.all();

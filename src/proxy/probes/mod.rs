@@ -1,4 +1,5 @@
-//! The thread `mail-probe`, which keeps what the listeners offer up to date, and `mail-tls`, which checks TLS.
+//! Periodic work in three threads: `mail-probe` keeps what the listeners offer up to date, `mail-tls` checks TLS, and
+//! `mail-reload` follows the files of CAs and CRLs.
 //!
 //! | module | what it does |
 //! |---|---|
@@ -8,12 +9,12 @@
 //! | `common_offer` | what clients are offered of the answers |
 //! | `auth_offers` | what Dovecot's auth offers clients |
 //! | `utf8_offers` | whether the backends have SMTPUTF8 in LMTP |
-//! | `client_authorities` | renewed CAs and CRLs for clients' certificates |
+//! | `reloads` | the thread `mail-reload` |
 
 mod auth_offers;
 mod capabilities;
-mod client_authorities;
 mod common_offer;
+mod reloads;
 mod targets;
 mod tls_checks;
 mod utf8_offers;
@@ -29,10 +30,11 @@ use crate::backend::secured::Secured;
 use crate::listen::listeners::Listeners;
 use crate::mail_proxy::MailProxy;
 use capabilities::CapabilityProbes;
+use reloads::Reloads;
 use targets::Targets;
 use tls_checks::TlsChecks;
 
-/// The threads that probe backends. They end soon after this is dropped.
+/// The threads that probe backends and reload CAs. They end soon after this is dropped.
 pub(crate) struct ProbeThreads {
     _stop: Sender<()>,
 }
@@ -47,13 +49,18 @@ impl ProbeThreads {
         proxy: &Arc<MailProxy>,
     ) -> io::Result<ProbeThreads> {
         let (stop, stopped) = bounded(0);
-        let also_stopped = stopped.clone();
+        let checks_stopped = stopped.clone();
+        let reloads_stopped = stopped.clone();
         let targets = Targets::new(user_table, listeners);
         let probes =
             CapabilityProbes::new(targets, Arc::clone(listeners), secured, Arc::clone(proxy));
         threads::spawn("mail-probe", Cpus::All, move || probes.work(&stopped))?;
         let checks = TlsChecks::new(user_table, Arc::clone(listeners), Arc::clone(proxy));
-        threads::spawn("mail-tls", Cpus::All, move || checks.work(&also_stopped))?;
+        threads::spawn("mail-tls", Cpus::All, move || checks.work(&checks_stopped))?;
+        let reloads = Reloads::new(Arc::clone(listeners), Arc::clone(proxy));
+        threads::spawn("mail-reload", Cpus::All, move || {
+            reloads.run(&reloads_stopped)
+        })?;
         Ok(ProbeThreads { _stop: stop })
     }
 }

@@ -140,6 +140,42 @@ fn only_a_valid_client_certificate_opens_a_listener_that_requires_one() {
     });
 }
 
+#[test]
+fn reloads_of_cas_and_crls_wait_for_no_hung_backend() {
+    /// One round of probes takes a minute with these.
+    const HUNG: usize = 96;
+    let (authority, server) = (Authority::new(), Server::default());
+    let mut ground = Ground::new(HUNG, |at, address| Backend::start(address, OFFER, at));
+    let backends = std::mem::take(&mut ground.backends);
+    let _hung = Vec::from_iter(backends.iter().map(Backend::hold_greetings));
+    let backend_ca = ground.site.path("backend-ca.pem");
+    fs::write(&backend_ca, authority.pem()).unwrap();
+    ground
+        .site
+        .change("ssl_client_ca_file", &format!("{backend_ca:?}"));
+    let (homing, [_, _, required], _network) = start(ground, &authority, &server);
+    let is_admitted = || {
+        let options = "-starttls imap -cert ann.pem";
+        s_client(&homing.site, required, options, "a LOGOUT\r\n").contains("a OK")
+    };
+    // The first client has waited for the short probes of the start. The long round follows.
+    assert!(is_admitted());
+    // The first change may come just before that round.
+    for reloads in 1..=2 {
+        fs::write(&backend_ca, Authority::new().pem()).unwrap();
+        wait_until("the new CA for backends", || {
+            homing.log().matches("for backends were reloaded").count() >= reloads
+        });
+    }
+    let revoking = authority.pem() + &authority.crl(0xab01, 2100);
+    fs::write(homing.site.path("ca.pem"), revoking).unwrap();
+    homing.wait_said("for clients were reloaded");
+    wait_until("the revocation", || !is_admitted());
+    homing.wait_said("invalid client certificate: it is revoked");
+    let probed = homing.log().matches("no password goes there").count();
+    assert!(probed < HUNG, "the reloads have waited for all probes");
+}
+
 fn wait_crl_expires(homing: &Homing, at: f64) {
     wait_until("the expiry of the CRL", || {
         let metrics = http(&homing.site, "/metrics");

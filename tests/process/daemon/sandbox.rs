@@ -54,7 +54,7 @@ fn result(log: &impl Fn() -> String, thread: &str, what: &str) -> String {
 }
 
 /// Each kind of thread that reads from the network; whether it may call `open` at all; whether it has a ring.
-const THREADS: [(&str, bool, bool); 11] = [
+const THREADS: [(&str, bool, bool); 12] = [
     ("mail-0", false, true),
     ("mail-1", false, true),
     ("serve-0", false, true),
@@ -63,7 +63,8 @@ const THREADS: [(&str, bool, bool); 11] = [
     ("admin", false, true),
     ("sessions", false, true),
     ("http", true, false),
-    ("mail-probe", true, false),
+    ("mail-probe", false, false),
+    ("mail-reload", true, false),
     ("mail-tls", false, false),
     ("mail-spool", true, false),
 ];
