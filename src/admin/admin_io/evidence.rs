@@ -103,7 +103,7 @@ fn backends(daemon: &DaemonHandles, config: &Config) -> Vec<BackendEvidence> {
                 usage,
                 users,
                 check: check_result(&checks, config),
-                exception: checks.iter().filter_map(|row| row.exception()).min(),
+                exception: checks.iter().find_map(|row| row.exception),
             })
         });
     backends.collect()

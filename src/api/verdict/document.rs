@@ -102,6 +102,7 @@ causes! {
     CertificateExpires: "certificate_expires", "certificate expires", "A certificate expires soon.";
     BackendMissing: "backend_missing", "not in ring", "The ring lacks a configured backend.";
     BackendUnlisted: "backend_unlisted", "not configured", "The ring has a backend that no configuration lists.";
+    NoFailover: "no_failover", "no failover", "A safeguard or a setting keeps a backend from its failover or return.";
     ManualOverride: "manual_override", "manual override", "Health checks do not change the state of a backend.";
     #[serde(other)]
     ProxyWarning: "proxy_warning", "warning", "Any other fault that a proxy reports.";

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use super::document::{Answer, Cause};
 use super::evidence::TierEvidence;
-use super::symptom::{Place, Symptom};
+use super::symptom::{HEALTH, PROXIES, Place, Symptom};
 use homing_wire::health::RecoveryException;
 use homing_wire::identity::BackendId;
 
@@ -44,6 +44,45 @@ fn symptom<'a>(id: BackendId, exception: RecoveryException) -> Option<Symptom<'a
             Cause::ManualOverride,
             "a manual override keeps {} out of service",
             &format!("homing backend enable {id}"),
+        ),
+        RecoveryException::NoSubstitute => note(
+            Cause::NoFailover,
+            "no other backend of the tag can replace {}: repair it, or add or enable another",
+            HEALTH,
+        ),
+        RecoveryException::Floor => note(
+            Cause::NoFailover,
+            "health_floor keeps {} in service: repair a backend, or run `homing backend disable` for one that \
+             cannot write any more",
+            HEALTH,
+        ),
+        RecoveryException::SplitVote => note(
+            Cause::NoFailover,
+            "the proxies disagree on {}, and no quorum sees a failure: check the routes and firewalls of those \
+             whose checks fail",
+            HEALTH,
+        ),
+        RecoveryException::SharedFailure => note(
+            Cause::NoFailover,
+            "a shared failure keeps {} in service: check storage and authentication, or run `homing backend \
+             disable` for those that are dead",
+            HEALTH,
+        ),
+        RecoveryException::NoQuorum => note(
+            Cause::NoFailover,
+            "too few proxies vote to change the state of {}: start the missing ones, each with a health listener, or \
+             run `homing backend disable` or `enable`",
+            PROXIES,
+        ),
+        RecoveryException::Passive => note(
+            Cause::NoFailover,
+            "health_act is off, or no check votes on {}: run `homing backend disable` or `enable`",
+            HEALTH,
+        ),
+        RecoveryException::AlertOnly => note(
+            Cause::NoFailover,
+            "only checks with failover = false fail at {}: repair that service, or run `homing backend disable`",
+            HEALTH,
         ),
         RecoveryException::Unknown => None,
     }

@@ -77,7 +77,7 @@ fn of_tag(name: &[u8], id: TagId, snapshot: &Snapshot, checks: &[Row]) -> Option
     let with = |role| backends.clone().filter(move |it| it.role == Some(role));
     let has_standby = with(PairRole::Standby).any(|it| !it.down && it.weight > 0);
     let has_primary = with(PairRole::Primary).next().is_some();
-    let is_behind = |row: &Row| row.tag == name && row.decision == Decision::Behind;
+    let is_behind = |row: &Row| row.tag == name && row.decision == Decision::StaleStandby;
     if checks.iter().any(is_behind) {
         let text = format!(
             "tag {tag} does not fail over: its standby was down when the primary failed, and lacks mail. Repair the \

@@ -46,6 +46,11 @@ pub const SPAN: u64 = 60 * Mono::SECOND;
 const HISTORY: u32 = u64::BITS;
 
 impl Rhythm {
+    /// The longest time from a fault to the verdict of every proxy, nanoseconds.
+    pub(super) fn detection_time(self) -> u64 {
+        (u64::from(self.fall) + 1) * (self.interval + self.timeout)
+    }
+
     /// The number of results over which the share of failures is taken.
     fn window(self) -> u32 {
         let probes = u32::try_from(SPAN / self.interval.max(1)).unwrap_or(HISTORY);

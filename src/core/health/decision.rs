@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-use super::FenceStatus;
+use super::{Capacity, FenceStatus};
+use crate::ring::Level;
 use crate::words::counted;
 use homing_wire::ring::MemberId;
 
@@ -35,41 +36,34 @@ pub enum Decision {
         gets_new_users: bool,
     },
     /// The backend should be taken down, but for this obstacle.
-    Kept(Obstacle),
+    FailoverBlocked(Obstacle),
     /// The backend should be taken down, but too few of its tag would be left.
-    Floor {
-        /// Backends of the tag that are in service.
-        serving: u32,
-        /// The number of backends that must be left.
-        needed: u32,
-    },
+    Floor(Capacity),
     /// The backend should be taken down, but too many of its tag fail at about the same time.
-    Together {
+    SharedFailure {
         /// Backends in service that fail.
         failing: u32,
-        /// Backends of the tag that are in service.
-        serving: u32,
-        /// The number of backends that must be left.
-        needed: u32,
+        /// The backends of the tag.
+        capacity: Capacity,
     },
     /// The backend has failed, and keeps its users until the fence command has succeeded.
     Unfenced(FenceStatus),
     /// The backend is being taken down.
-    Falling,
+    GoingDown,
     /// Health has taken it down.
     Down,
     /// Health has taken it down, and does not bring it back though it is good, or nobody knows any more.
-    Stays(Obstacle),
+    ReturnBlocked(Obstacle),
     /// Health has taken it down too often. It is good, and comes back if it stays so for this many seconds.
-    Waits(u64),
+    HoldDown(u64),
     /// The backend is a standby that was down when its primaries failed. It is good, and stays down.
-    Behind,
+    StaleStandby,
     /// The backend is in slow start, at this percentage of its weight.
-    Rising(u32),
+    SlowStart(u32),
     /// An operator has set its state, and has not released it.
-    Held,
+    ManualOverride,
     /// The backend was taken down, and not by health.
-    DownByHand,
+    Disabled,
 }
 
 impl fmt::Display for Obstacle {
@@ -102,39 +96,38 @@ impl fmt::Display for Decision {
                 };
                 write!(f, "not accepting: its sessions stay, new users {users}")
             }
-            Decision::Kept(why) => write!(f, "should be down: {why}"),
-            Decision::Floor { serving, needed } => write!(
+            Decision::FailoverBlocked(why) => write!(f, "should be down: {why}"),
+            Decision::Floor(Capacity { serving, needed, .. }) => write!(
                 f,
                 "should be down: {serving} serve, {needed} must (health_floor)"
             ),
-            Decision::Together {
+            Decision::SharedFailure {
                 failing,
-                serving,
-                needed,
+capacity: Capacity { serving, needed, .. },
             } => write!(
                 f,
                 "should be down: {failing} of {serving} fail together, {needed} must serve (health_floor)"
             ),
             Decision::Unfenced(status) => write!(f, "not fenced: {status}"),
-            Decision::Falling => f.write_str("being taken down"),
+            Decision::GoingDown => f.write_str("being taken down"),
             Decision::Down => f.write_str("down by health"),
-            Decision::Stays(Obstacle::Unchecked) => f.write_str(
+            Decision::ReturnBlocked(Obstacle::Unchecked) => f.write_str(
                 "down by health, and no check concerns it any more: homing backend enable brings it back",
             ),
-            Decision::Stays(Obstacle::OnlyReports) => {
+            Decision::ReturnBlocked(Obstacle::OnlyReports) => {
                 f.write_str("down by health, and good: health_act is off, homing backend enable brings it back")
             }
-            Decision::Stays(why) => write!(f, "down by health, and good: {why}"),
-            Decision::Waits(seconds) => write!(
+            Decision::ReturnBlocked(why) => write!(f, "down by health, and good: {why}"),
+            Decision::HoldDown(seconds) => write!(
                 f,
                 "down by health, and good: it has failed again and again, and waits {seconds} s"
             ),
-            Decision::Behind => f.write_str(
+            Decision::StaleStandby => f.write_str(
                 "down by health, and good: this standby is behind, and comes back with a primary",
             ),
-            Decision::Rising(percent) => write!(f, "slow start at {percent} %"),
-            Decision::Held => f.write_str("manual override"),
-            Decision::DownByHand => f.write_str("down by manual override"),
+            Decision::SlowStart(percent) => write!(f, "slow start at {percent} %"),
+            Decision::ManualOverride => f.write_str("manual override"),
+            Decision::Disabled => f.write_str("down by manual override"),
         }
     }
 }
@@ -142,8 +135,34 @@ impl fmt::Display for Decision {
 impl Decision {
     /// Whether the log is to say it after the other.
     pub(super) fn is_news_after(&self, before: Option<&Decision>) -> bool {
-        let stays = |it: &Decision| matches!(it, Decision::Stays(_) | Decision::Behind);
+        let stays = |decision: &Decision| {
+            matches!(
+                decision,
+                Decision::ReturnBlocked(_) | Decision::StaleStandby
+            )
+        };
         before.is_none_or(|before| before.word() != self.word() || stays(self) != stays(before))
+    }
+
+    /// The level at which a change to this decision is logged.
+    pub(super) fn log_level(&self) -> Level {
+        match self {
+            Decision::Floor(_)
+            | Decision::NotAccepting { .. }
+            | Decision::FailoverBlocked(_)
+            | Decision::Unfenced(_)
+            | Decision::GoingDown
+            | Decision::StaleStandby
+            | Decision::ReturnBlocked(_) => Level::Warning,
+            Decision::Down
+            | Decision::HoldDown(_)
+            | Decision::SlowStart(_)
+            | Decision::ManualOverride => Level::Info,
+            // One line for all of them says it already.
+            Decision::InService | Decision::Disabled | Decision::SharedFailure { .. } => {
+                Level::Debug
+            }
+        }
     }
 
     /// The decision in one word, for metrics and scripts.
@@ -151,15 +170,18 @@ impl Decision {
         match self {
             Decision::InService => "in-service",
             Decision::NotAccepting { .. } => "not-accepting",
-            Decision::Kept(_) => "kept",
-            Decision::Floor { .. } | Decision::Together { .. } => "floor",
+            Decision::FailoverBlocked(_) => "kept",
+            Decision::Floor(_) | Decision::SharedFailure { .. } => "floor",
             Decision::Unfenced(status) if status.is_failure() => "fence-failed",
             Decision::Unfenced(_) => "fence-pending",
-            Decision::Falling => "falling",
-            Decision::Down | Decision::Stays(_) | Decision::Waits(_) | Decision::Behind => "down",
-            Decision::Rising(_) => "rising",
-            Decision::Held => "held",
-            Decision::DownByHand => "down-by-hand",
+            Decision::GoingDown => "falling",
+            Decision::Down
+            | Decision::ReturnBlocked(_)
+            | Decision::HoldDown(_)
+            | Decision::StaleStandby => "down",
+            Decision::SlowStart(_) => "rising",
+            Decision::ManualOverride => "held",
+            Decision::Disabled => "down-by-hand",
         }
     }
 }

@@ -1,14 +1,14 @@
 //! When the users of a backend that is down leave it.
 
-use super::common_failures::takes_users;
-use super::{Backend, Health, Kind, Step, Verdict, View};
+use super::floor::takes_users;
+use super::{Backend, Health, Kind, Probe, Step, Verdict, View, Watch};
 use crate::Mono;
 use crate::ring::Request;
 use homing_wire::identity::BackendId;
 
 /// Users that are still there so long after all were moved are ordered to leave once more: they came while others did
 /// not know yet that the backend is down.
-pub(super) const AGAIN: u64 = 5 * Mono::SECOND;
+const FLUSH_RETRY: u64 = 5 * Mono::SECOND;
 
 /// A command to leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub(super) enum FlushState {
 impl Health {
     /// All users of a backend were looked at that [`Request::ResetUsers`] was asked for, or it was refused.
     pub fn flushed(&mut self, backend: BackendId, now: Mono) {
-        if let Some(left) = self.left.get_mut(&backend) {
+        if let Some(left) = self.flushes.get_mut(&backend) {
             *left = FlushState::Over(now);
         }
     }
@@ -30,63 +30,70 @@ impl Health {
     /// The next failure of a backend is another one, whose users leave at once.
     pub(super) fn forget_flushes(&mut self, view: &View) {
         let is_down = |backend: &BackendId| view.backends.get(backend).is_some_and(|it| it.down);
-        self.left.retain(|backend, _| is_down(backend));
+        self.flushes.retain(|backend, _| is_down(backend));
     }
 
-    /// Has the users of a backend leave, if they can go where it is better.
-    pub(super) fn empty(&mut self, id: BackendId, backend: &Backend, view: &View, now: Mono) {
-        let lately = match self.left.get(&id) {
-            None => false,
-            Some(FlushState::Moving) => true,
-            Some(FlushState::Over(at)) => now.since(*at) < AGAIN,
-        };
-        if backend.users == 0 || lately || !self.has_room_elsewhere(id, backend, view, now) {
-            return;
-        }
-        self.left.insert(id, FlushState::Moving);
-        let flush = Request::ResetUsers {
+    /// Moves the users of a backend.
+    pub(super) fn flush(&mut self, id: BackendId) {
+        self.flushes.insert(id, FlushState::Moving);
+        self.steps.push(Step::Ask(Request::ResetUsers {
             backend: Some(id),
             max: None,
+        }));
+    }
+
+    /// Whether a backend that is down has users, and another one works. They wait for backends that are about to go
+    /// down too, so that nobody is moved twice.
+    pub(super) fn is_flush_due(&self, id: BackendId, backend: &Backend, view: &View) -> bool {
+        let is_recent = match self.flushes.get(&id) {
+            None => false,
+            Some(FlushState::Moving) => true,
+            Some(FlushState::Over(at)) => self.now.since(*at) < FLUSH_RETRY,
         };
-        self.steps.push(Step::Ask(flush));
-    }
-
-    /// Whether users that leave a backend get to one that works. They wait until those are down that are about to be,
-    /// and until it is known of each other one whether it fails too. They do not wait for one whose fence command has
-    /// failed: that may last, and most of them go elsewhere.
-    fn has_room_elsewhere(&self, id: BackendId, backend: &Backend, view: &View, now: Mono) -> bool {
-        let others = view.backends.iter();
-        let mut others = others
-            .filter(|(other, it)| **other != id && it.tag == backend.tag && takes_users(it))
-            .filter(|(other, backend)| {
-                let status = self.fence_status(**other, backend, now);
-                !status.is_some_and(|status| status.is_failure())
-            })
-            .peekable();
-        others.peek().is_some()
-            && others.all(|(&other, _)| !self.may_fail_too(other, id, view, now))
-    }
-
-    fn may_fail_too(&self, other: BackendId, backend: BackendId, view: &View, now: Mono) -> bool {
-        match self.marks.get(other).kind {
-            // Its state is an operator's.
-            Kind::Held => return false,
-            Kind::Falling => return true,
-            Kind::Auto | Kind::Down | Kind::Rising(_) => {}
+        if backend.users == 0 || is_recent {
+            return false;
         }
-        match self.consensus(other, view, now) {
-            Verdict::Good | Verdict::NotAccepting => false,
-            Verdict::Failed => true,
-            // A tie may last, and takes no backend down.
-            Verdict::Unknown if self.is_outvoted(other, view, now) => false,
-            // A failure that begins later is another one: else somebody would always be in doubt in a large tier.
-            Verdict::Unknown => {
-                let down_since = now.0.saturating_sub(self.marks.age(backend, now));
-                let began = |since: Mono| since.0 <= down_since;
-                let mut watches = self.watches_of(other);
-                watches.any(|(probe, watch)| {
-                    watch.failing.is_some_and(began) || self.common_failures.leaves_out(*probe)
-                })
+        let down_for = self.marks.age(id, self.now);
+        let mut targets = view
+            .backends
+            .iter()
+            .filter(|(_, target)| target.tag == backend.tag && takes_users(target));
+        targets.clone().any(|(&id, _)| self.may_work(id, view))
+            && !targets.any(|(&id, target)| self.is_about_to_go_down(id, target, down_for, view))
+    }
+
+    fn may_work(&self, id: BackendId, view: &View) -> bool {
+        match self.consensus(id, view, self.now) {
+            Verdict::Good | Verdict::NotAccepting => true,
+            Verdict::Failed => false,
+            Verdict::Unknown => !self.fails_here(id) || self.is_outvoted(id, view, self.now),
+        }
+    }
+
+    /// Nothing that can last counts: not a failed fence command, the floor, or a tied vote.
+    fn is_about_to_go_down(
+        &self,
+        id: BackendId,
+        backend: &Backend,
+        down_for: u64,
+        view: &View,
+    ) -> bool {
+        let now = self.now;
+        // A later failure is another one: else some backend of a large tier would always be in doubt.
+        let awaits_votes = |(probe, watch): (&Probe, &Watch)| {
+            let limit = self.policy.checks[probe.check].rhythm.detection_time();
+            watch
+                .failing
+                .is_some_and(|since| (down_for..limit).contains(&now.since(since)))
+        };
+        match (self.marks.get(id).kind, self.consensus(id, view, now)) {
+            (Kind::Falling, _) => !self
+                .fence_status(id, backend, now)
+                .is_some_and(|status| status.is_failure()),
+            (Kind::Held, _) | (_, Verdict::Good | Verdict::NotAccepting) => false,
+            (_, Verdict::Failed) => self.floor(id, backend, view).is_none(),
+            (_, Verdict::Unknown) => {
+                !self.is_outvoted(id, view, now) && self.watches_of(id).any(awaits_votes)
             }
         }
     }

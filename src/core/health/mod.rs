@@ -10,10 +10,15 @@
 //! | [`candidates`] | the checks of a backend that waits to join the ring |
 //! | [`votes`] | what the other proxies say |
 //! | [`marks`] | who has set a backend's state, and its weight |
-//! | `decide`, `decision` | what is ordered, and its words |
+//! | `quorum` | the result of the votes, and which proxy is the leader |
+//! | `observation`, `transitions` | the state of a backend, and the table of what follows. Begin here |
+//! | `decide` | one turn of that state machine |
+//! | `overrides` | operators' commands |
+//! | `explain`, `decision` | why a backend is in its state, and the words for it |
+//! | `floor` | how many backends of a tag stay in service |
 //! | `fence` | the fence command, which must succeed before a backend goes down |
-//! | [`weights`] | the weights of a slow start, and how the operator's comes back |
-//! | `common_failures` | checks that fail at too many backends at once |
+//! | [`weights`] | the weights of a slow start |
+//! | `shared_failures` | checks that fail at too many backends at once |
 //! | `not_accepting` | backends that are full, and keep their sessions |
 //! | `probe_budget` | how many sessions the probes of such a backend may cost |
 //! | `flush` | when the users of a backend that is down leave it |
@@ -30,7 +35,7 @@ use std::time::Duration;
 use super::pairs::PairRole;
 use super::ring::{Level, Request, TierCommand};
 use super::{Mono, Wall};
-use homing_wire::health::{DefaultCheck, Line, MarkLine, STEPS};
+use homing_wire::health::{DefaultCheck, Line, MarkLine};
 pub use homing_wire::health::{Kind, Mark, Verdict};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
@@ -38,18 +43,24 @@ use homing_wire::ring::MemberId;
 pub mod already_sent;
 pub mod candidates;
 pub mod check;
-mod common_failures;
 mod decide;
 mod decision;
+mod explain;
 mod fence;
+mod floor;
 mod flush;
 pub mod marks;
 mod not_accepting;
+mod observation;
+mod overrides;
 mod probe_budget;
+mod quorum;
 mod recalled;
 mod relapse;
 pub mod rows;
+mod shared_failures;
 mod standby;
+mod transitions;
 pub mod votes;
 pub mod weights;
 
@@ -59,6 +70,7 @@ mod tests;
 pub use check::{Failure, Rhythm, State, Watch};
 pub use decision::{Decision, Obstacle};
 pub use fence::FenceStatus;
+pub use floor::Capacity;
 pub use marks::Marks;
 pub use probe_budget::ProbeBudget;
 pub use rows::Row;
@@ -211,16 +223,15 @@ pub struct Health {
     /// Counts what the others have not heard about.
     news: u64,
     /// What was last ordered of a backend, and when.
-    asked: BTreeMap<BackendId, (TierCommand, Mono)>,
+    commands: BTreeMap<BackendId, (TierCommand, Mono)>,
     /// Backends that are down, whose users were ordered to leave.
-    left: BTreeMap<BackendId, flush::FlushState>,
-    common_failures: common_failures::CommonFailures,
+    flushes: BTreeMap<BackendId, flush::FlushState>,
+    shared_failures: shared_failures::SharedFailures,
     relapses: BTreeMap<BackendId, relapse::Relapses>,
     fence: fence::Fence,
-    /// What operators want held or released, until the next look at how things are.
-    wishes: Vec<(BackendId, Kind)>,
-    /// Weights that operators want backends to have during their slow start.
-    weighed: BTreeMap<BackendId, u32>,
+    /// The tags that are logged as having no backend left.
+    exhausted_tags: BTreeSet<Vec<u8>>,
+    overrides: BTreeMap<BackendId, overrides::PendingOverride>,
     /// The backends that were down or under a manual override at the last look.
     exempt: BTreeSet<BackendId>,
     /// What was decided last.
@@ -242,13 +253,13 @@ impl Health {
             marks: Marks::default(),
             recalled: recalled::Recalled::default(),
             news: 0,
-            asked: BTreeMap::new(),
-            left: BTreeMap::new(),
-            common_failures: common_failures::CommonFailures::default(),
+            commands: BTreeMap::new(),
+            flushes: BTreeMap::new(),
+            shared_failures: shared_failures::SharedFailures::default(),
             relapses: BTreeMap::new(),
             fence: fence::Fence::default(),
-            wishes: Vec::new(),
-            weighed: BTreeMap::new(),
+            exhausted_tags: BTreeSet::new(),
+            overrides: BTreeMap::new(),
             exempt: BTreeSet::new(),
             decisions: BTreeMap::new(),
             obstacle: None,
@@ -261,7 +272,7 @@ impl Health {
     pub fn set_policy(&mut self, policy: Policy) {
         if self.policy.checks != policy.checks {
             self.watches.clear();
-            self.common_failures = common_failures::CommonFailures::default();
+            self.shared_failures = shared_failures::SharedFailures::default();
         }
         self.policy = policy;
     }
@@ -385,13 +396,19 @@ impl Health {
         all.filter(|(probe, _)| self.policy.checks[probe.check].failover)
     }
 
+    /// Whether the last probe of a check that votes has failed at this proxy, or too many of the last ones.
+    fn fails_here(&self, backend: BackendId) -> bool {
+        self.watches_of(backend)
+            .any(|(_, watch)| watch.in_trouble().is_some())
+    }
+
     /// Our own verdict about a backend, since when, and why. Checks that fail at too many backends have no part in it.
     pub fn verdict(&self, backend: BackendId) -> (Verdict, Wall, &str) {
         let (mut good, mut since) = (None, Wall::default());
         let mut full = None;
         for (&probe, watch) in self.watches_of(backend) {
             since = since.max(watch.since);
-            if self.common_failures.leaves_out(probe) {
+            if self.shared_failures.leaves_out(probe) {
                 continue;
             }
             let why = watch.error.as_deref().unwrap_or_default();
@@ -399,7 +416,7 @@ impl Health {
                 Verdict::Failed if self.is_full(probe, watch) => {
                     full = Some((Verdict::NotAccepting, watch.since, why));
                 }
-                Verdict::Failed if !self.common_failures.is_early(probe) => {
+                Verdict::Failed if !self.shared_failures.is_premature(probe) => {
                     return (Verdict::Failed, watch.since, why);
                 }
                 says => good = Some(says == Verdict::Good && good != Some(false)),
@@ -425,67 +442,13 @@ impl Health {
     fn merge_mark(&mut self, line: &MarkLine, now: Mono) {
         if self.marks.merge(line, MAX_BACKENDS, now) {
             // What was ordered before belongs to another state.
-            self.asked.remove(&line.backend);
+            self.commands.remove(&line.backend);
         }
     }
 
     /// The connection on which a proxy spoke has ended.
     pub fn lost(&mut self, from: MemberId) {
         self.votes.lost(from);
-    }
-
-    /// An operator has taken a backend up or down by hand, by whatever tool: it stays so.
-    pub fn hold(&mut self, backend: BackendId) {
-        self.wish(backend, Kind::Held);
-    }
-
-    /// An operator leaves a backend to health again. One that is down counts as taken down by health.
-    pub fn release(&mut self, backend: BackendId) {
-        self.wish(backend, Kind::Auto);
-    }
-
-    /// An operator removes a backend. It is a new one when it is added again, and nobody holds it.
-    pub fn removed(&mut self, backend: BackendId, now: Mono) {
-        self.wishes.retain(|(other, _)| *other != backend);
-        self.weighed.remove(&backend);
-        self.set_whole_mark(backend, Mark::AUTO, now);
-    }
-
-    /// Whether a backend is up or down, now that somebody may just have changed that, shows at the next look.
-    fn wish(&mut self, backend: BackendId, kind: Kind) {
-        // `backend enable` is a hold and a release. The hold ends health's own mark, so the release must not replace it.
-        let is_replaced = |earlier: Kind| kind == Kind::Held || earlier == kind;
-        self.wishes
-            .retain(|&(other, earlier)| other != backend || !is_replaced(earlier));
-        if self.wishes.len() < 2 * MAX_BACKENDS {
-            self.wishes.push((backend, kind));
-        }
-    }
-
-    fn grant_wishes(&mut self, view: &View, now: Mono) {
-        for (id, wish) in std::mem::take(&mut self.wishes) {
-            let Some(backend) = view.backends.get(&id) else {
-                continue;
-            };
-            if wish == Kind::Held {
-                self.restore_for_operator(id, backend);
-            } else if self.recalled.has(id) {
-                // The saved mark would undo the release.
-                self.wishes.push((id, wish));
-                continue;
-            }
-            let mark = self.marks.get(id);
-            let kind = match (wish, mark.kind, backend.down) {
-                (Kind::Held, ..) => Kind::Held,
-                (_, Kind::Held | Kind::Auto, true) => self.mark_when_down(backend),
-                // The slow start goes on with its last step.
-                (_, Kind::Held, false) if mark.weight.is_some() => Kind::Rising(STEPS - 1),
-                (_, Kind::Held, false) => Kind::Auto,
-                // Health is at it already.
-                _ => continue,
-            };
-            self.set_mark(id, kind, now);
-        }
     }
 
     fn set_mark(&mut self, backend: BackendId, kind: Kind, now: Mono) {
@@ -499,7 +462,7 @@ impl Health {
         };
         if self.marks.set(backend, mark, me, now) {
             self.news += 1;
-            self.asked.remove(&backend);
+            self.commands.remove(&backend);
         }
     }
 
@@ -521,16 +484,15 @@ impl Health {
             self.marks.forget_absent(is_there, now);
         }
         self.me = Some(view.me);
-        self.grant_wishes(&view, now);
-        self.heed_weights(&view, now);
+        self.apply_overrides(&view);
         self.take_recalled(view.handshaked, &view.backends, now);
-        self.asked.retain(|backend, _| is_there(*backend));
+        self.commands.retain(|backend, _| is_there(*backend));
         self.recheck_enabled(&view);
         self.forget_flushes(&view);
-        self.find_common(&view, now);
-        self.name_tags_left_alone(&view);
+        self.find_shared_failures(&view, now);
+        self.log_exhausted_tags(&view);
         self.count_relapses(&view, now);
-        self.decide(&view, now);
+        self.decide(&view);
         self.tend_fence(&view, now);
         self.view = Some(view);
         std::mem::take(&mut self.steps)

@@ -7,14 +7,9 @@
 
 use std::collections::BTreeSet;
 
-use super::decide::AGAIN;
 use super::votes::Insight;
-use super::weights::{is_step, share, update};
-use super::{Backend, Decision, Health, Kind, Mark, Obstacle, Probe, Step, Verdict, View, Watch};
+use super::{Health, Probe, View, Watch};
 use crate::Mono;
-use crate::pairs::PairRole;
-use crate::ring::Request;
-use homing_wire::health::STEPS;
 use homing_wire::identity::BackendId;
 
 /// Whether a response in `protocol` shows that the program works which serves the `failing` one. The kernel accepts a
@@ -113,149 +108,8 @@ impl Health {
     pub(super) fn is_full(&self, probe: Probe, watch: &Watch) -> bool {
         let rhythm = self.policy.checks[probe.check].rhythm;
         // A proxy's next process needs a failed probe of its own before it reports a sign.
-        let grace = (u64::from(rhythm.fall) + 1) * (rhythm.interval + rhythm.timeout);
+        let grace = rhythm.detection_time();
         let others_see_life = || self.votes.any_sees_life(probe.backend, grace, self.now);
         watch.lacks_only_greeting(rhythm) && (watch.has_sign_of_life(rhythm) || others_see_life())
-    }
-
-    /// The decision about a backend in service that is not accepting, or has lost its weight for that. `None`: neither.
-    pub(super) fn judge_acceptance(
-        &mut self,
-        id: BackendId,
-        backend: &Backend,
-        consensus: Verdict,
-        view: &View,
-        now: Mono,
-    ) -> Option<Decision> {
-        let mark = self.marks.get(id);
-        let gets_new_users = backend.weight > 0;
-        if let Some(weight) = mark.withdrawn_weight() {
-            if consensus == Verdict::Failed {
-                return self.restore_before_failover(id, backend, weight, view, now);
-            }
-            if self.obstacle.is_none() {
-                self.tend_withdrawal(id, backend, weight, consensus, now);
-            }
-            // A drain keeps the mark beyond the overload.
-            return Some(match consensus {
-                Verdict::Good => Decision::InService,
-                _ => Decision::NotAccepting { gets_new_users },
-            });
-        }
-        let counts_alone = !matches!(self.obstacle, None | Some(Obstacle::Other(_)));
-        let verdict = match consensus {
-            Verdict::Unknown if counts_alone => self.verdict(id).0,
-            agreed => agreed,
-        };
-        if verdict != Verdict::NotAccepting {
-            return None;
-        }
-        if self.obstacle.is_none() && self.withdraw(id, backend, view, now) {
-            return Some(Decision::NotAccepting {
-                gets_new_users: false,
-            });
-        }
-        Some(Decision::NotAccepting { gets_new_users })
-    }
-
-    /// Marks a backend to lose its weight, and returns whether it may. A standby keeps its own: it could not take over
-    /// without.
-    pub(super) fn withdraw(
-        &mut self,
-        id: BackendId,
-        backend: &Backend,
-        view: &View,
-        now: Mono,
-    ) -> bool {
-        let gets_new_users = backend.weight > 0 && PairRole::serves(backend.role);
-        if !gets_new_users || self.floor(id, view, now).is_some() {
-            return false;
-        }
-        let mark = self.marks.get(id);
-        let mark = Mark {
-            kind: Kind::Auto,
-            weight: mark.weight.or(Some(backend.weight)),
-            ..mark
-        };
-        self.set_whole_mark(id, mark, now);
-        true
-    }
-
-    /// Keeps the weight at 0 until the backend is good, and then begins a slow start.
-    fn tend_withdrawal(
-        &mut self,
-        id: BackendId,
-        backend: &Backend,
-        weight: u32,
-        consensus: Verdict,
-        now: Mono,
-    ) {
-        if backend.weight > 0 && !is_step(weight, backend.weight) {
-            // An operator has given it.
-            return self.end_slow_start(id, backend, now);
-        }
-        if consensus != Verdict::Good && self.is_checked(id, now) {
-            if backend.weight > 0 && consensus == Verdict::NotAccepting {
-                self.ask(id, update(id, 0), now);
-            }
-            return;
-        }
-        let Some(step) = (0..STEPS).rfind(|step| share(weight, *step) == backend.weight) else {
-            let first = match self.policy.slow_start {
-                0 => weight,
-                _ => share(weight, 0),
-            };
-            return self.restore(id, backend, first, now);
-        };
-        if !self.is_withdrawal_under_way(id, now) {
-            self.begin(id, Kind::Rising(step), now);
-        }
-    }
-
-    /// Gives a full backend that has failed its weight back. `None`: it fails over now, like any other.
-    fn restore_before_failover(
-        &mut self,
-        id: BackendId,
-        backend: &Backend,
-        weight: u32,
-        view: &View,
-        now: Mono,
-    ) -> Option<Decision> {
-        let has_weight = backend.weight > 0 && !self.is_withdrawal_under_way(id, now);
-        if has_weight || backend.is_drained || self.obstacle.is_some() {
-            return None;
-        }
-        if let Some(kept) = self.floor(id, view, now) {
-            return Some(kept);
-        }
-        if backend.weight == 0 {
-            self.restore(id, backend, weight, now);
-        }
-        Some(Decision::Falling)
-    }
-
-    /// Orders a weight, which would end an operator's drain.
-    pub(super) fn restore(&mut self, id: BackendId, backend: &Backend, weight: u32, now: Mono) {
-        if !backend.is_drained {
-            self.ask(id, update(id, weight), now);
-        }
-    }
-
-    /// An operator holds the backend. The proxy that learns of it orders the weight, as no later mark says that 0 was
-    /// health's.
-    pub(super) fn restore_for_operator(&mut self, id: BackendId, backend: &Backend) {
-        if let Some(weight) = self.marks.get(id).withdrawn_weight()
-            && backend.weight == 0
-            && !backend.is_drained
-        {
-            let command = Request::Command(update(id, weight));
-            self.steps.push(Step::Ask(command));
-        }
-    }
-
-    /// Whether weight 0 was ordered lately, and may still arrive.
-    fn is_withdrawal_under_way(&self, backend: BackendId, now: Mono) -> bool {
-        let asked = self.asked.get(&backend);
-        asked.is_some_and(|(command, at)| *command == update(backend, 0) && now.since(*at) < AGAIN)
     }
 }

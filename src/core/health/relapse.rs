@@ -1,6 +1,6 @@
 //! Backends that go up and down: each relapse makes them wait longer before they come back.
 
-use super::common_failures::takes_users;
+use super::floor::takes_users;
 use super::{Backend, Health, Kind, Verdict, View};
 use crate::Mono;
 use homing_wire::identity::BackendId;
@@ -57,7 +57,7 @@ impl Health {
 
     /// For how many more seconds a backend that is good again stays down, since it has failed again too often. Not
     /// while one that takes users in its place has failed.
-    pub(super) fn must_wait(
+    pub(super) fn hold_down(
         &self,
         id: BackendId,
         backend: &Backend,

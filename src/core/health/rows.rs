@@ -35,6 +35,8 @@ pub struct Row {
     pub quorum: u32,
     /// What was decided about the backend.
     pub decision: Decision,
+    /// Why health does not restore the service at the backend.
+    pub exception: Option<RecoveryException>,
     /// Who has set the backend's state.
     pub mark: Mark,
     /// The backend's weight in the ring.
@@ -73,6 +75,7 @@ impl Health {
                 others: self.votes.tally(id, Insight::default(), now),
                 quorum,
                 decision: self.decisions.get(&id).cloned().unwrap_or_default(),
+                exception: self.exception(id, backend, view),
                 mark: self.known_mark(id),
                 weight: backend.weight,
                 down: backend.down,
@@ -110,15 +113,6 @@ impl State {
 }
 
 impl Row {
-    /// Why health does not restore the service at the backend, as far as this check shows.
-    pub fn exception(&self) -> Option<RecoveryException> {
-        match self.decision {
-            Decision::Held if !self.down => Some(RecoveryException::HeldUp),
-            Decision::Held | Decision::DownByHand => Some(RecoveryException::HeldDown),
-            _ => None,
-        }
-    }
-
     /// Who decides about the backend's state: `auto`, `health` (which has it down, or is bringing it back) or
     /// `hand`.
     pub fn set_by(&self) -> &'static str {

@@ -14,18 +14,21 @@ pub(super) fn ready_standby(tag: &[u8], view: &View) -> Option<BackendId> {
 }
 
 impl Health {
-    /// Whether all primaries of a tag that are up fail a check here, while its standby passes all. Then nothing has
+    /// Whether all primaries of a tag that are up fail here or by a quorum, while its standby passes all. Then nothing has
     /// failed that both sides share.
     pub(super) fn sees_failover(&self, tag: &[u8], view: &View) -> bool {
-        let fails = |backend| {
-            self.watches_of(backend)
-                .any(|it| it.1.in_trouble().is_some())
-        };
-        let passes = |backend| {
-            self.watches_of(backend)
-                .all(|it| it.1.says() == Verdict::Good)
-        };
-        ready_standby(tag, view).is_some_and(passes) && self.can_all_primaries_go(tag, view, fails)
+        ready_standby(tag, view).is_some_and(|standby| self.has_no_objection(standby, view))
+            && self.can_all_primaries_go(tag, view, |primary| {
+                self.fails_here(primary)
+                    || self.consensus(primary, view, self.now) == Verdict::Failed
+            })
+    }
+
+    /// Whether a backend passes all checks here, or only this proxy's path to it is cut.
+    fn has_no_objection(&self, backend: BackendId, view: &View) -> bool {
+        self.watches_of(backend)
+            .all(|(_, watch)| watch.says() == Verdict::Good)
+            || self.is_only_unreachable(backend, view)
     }
 
     /// Whether a quorum sees the same, so that the floor does not hold. A standby that no check concerns is healthy.
@@ -40,7 +43,7 @@ impl Health {
 
     /// Whether a standby that is down must stay so, because no primary works from which it could catch up. Once up, it
     /// would take over with an outdated copy.
-    pub(super) fn is_behind(&self, backend: &Backend, view: &View, now: Mono) -> bool {
+    pub(super) fn is_stale_standby(&self, backend: &Backend, view: &View, now: Mono) -> bool {
         if backend.role != Some(PairRole::Standby) || !backend.down {
             return false;
         }
@@ -51,11 +54,10 @@ impl Health {
             .iter()
             .filter(|(_, other)| is_primary(other))
             .peekable();
-        let fails = |id| {
-            self.consensus(id, view, now) == Verdict::Failed
-                || self
-                    .watches_of(id)
-                    .any(|(_, watch)| watch.in_trouble().is_some())
+        let fails = |id| match self.consensus(id, view, now) {
+            Verdict::Good => self.fails_here(id) && !self.is_only_unreachable(id, view),
+            Verdict::Failed => true,
+            Verdict::NotAccepting | Verdict::Unknown => self.fails_here(id),
         };
         primaries.peek().is_some() && primaries.all(|(&id, primary)| primary.down || fails(id))
     }

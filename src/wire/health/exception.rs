@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// What keeps a failed backend in service, or a working one out of it.
+/// What keeps a failed backend in service, or a working one out of it: an exception to R1 of ARCHITECTURE.md.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RecoveryException {
@@ -10,6 +10,20 @@ pub enum RecoveryException {
     HeldUp,
     /// A manual override keeps the backend out of service.
     HeldDown,
+    /// The failed backend is the only one of its tag.
+    NoSubstitute,
+    /// Too few backends of the tag would be left.
+    Floor,
+    /// Some proxies see the backend fail, but no quorum does.
+    SplitVote,
+    /// Too many backends of the tag fail at once.
+    SharedFailure,
+    /// Too few proxies are heard, or a member of the ring does not vote.
+    NoQuorum,
+    /// `health_act` is off, or no check votes.
+    Passive,
+    /// Only checks with `failover = false` fail.
+    AlertOnly,
     /// An exception of a later release.
     #[serde(other)]
     Unknown,

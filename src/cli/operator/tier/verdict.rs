@@ -91,7 +91,7 @@ pub(crate) fn warn(verdict: Option<&Verdict>) {
 /// Names on standard error what keeps health from a failover or a return. The table of backends does not show it.
 pub(crate) fn warn_of_exceptions(verdict: &Verdict) {
     for finding in &verdict.findings {
-        if matches!(finding.cause, Cause::ManualOverride) {
+        if matches!(finding.cause, Cause::NoFailover | Cause::ManualOverride) {
             eprintln!("homing: {}", safe(&finding.line(verdict.at)));
         }
     }

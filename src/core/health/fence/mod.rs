@@ -20,7 +20,7 @@ mod status;
 
 use std::time::Duration;
 
-use super::decide::AGAIN;
+use super::decide::COMMAND_RETRY;
 use super::{Backend, Health, Kind, Obstacle, Step};
 use crate::Mono;
 use crate::pairs::PairRole;
@@ -33,7 +33,7 @@ pub use status::FenceStatus;
 
 /// A success allows one `down`, and has lapsed when that would be repeated. A backend that is still up by then may
 /// have rebooted, and may have users again.
-const SUCCESS_LASTS: Duration = Duration::from_nanos(AGAIN);
+const SUCCESS_LASTS: Duration = Duration::from_nanos(COMMAND_RETRY);
 
 /// What this proxy knows of the fence command in its tier.
 #[derive(Debug, Default)]
@@ -135,15 +135,10 @@ impl Health {
         !has_lapsed && !matches!(known.result.outcome, FenceOutcome::Failed(_))
     }
 
-    /// Such a backend is still up in the ring, perhaps for long. It counts as out of service, so that a later failure of
-    /// another backend is not mistaken for one that both share.
-    pub(super) fn is_being_fenced(&self, backend: BackendId) -> bool {
-        self.marks.get(backend).kind == Kind::Falling && self.tier_has_fence_command()
-    }
-
     /// The side of a pair that does not serve has no users to move, and is not fenced.
     fn awaits_fence(&self, id: BackendId, backend: &Backend, now: Mono) -> bool {
-        self.is_being_fenced(id)
+        self.marks.get(id).kind == Kind::Falling
+            && self.tier_has_fence_command()
             && PairRole::serves(backend.role)
             && !self.is_fenced(id, backend, now)
     }

@@ -462,7 +462,7 @@ fn numbers() {
     assert_eq!(share(1, 0), 1);
     assert_eq!(share(0, 0), 0);
     assert_eq!(share(u32::MAX, STEPS - 1), u32::MAX);
-    const { assert!(TELL < Mono::SECOND) };
+    const { assert!(MARK_PROPAGATION < Mono::SECOND) };
 }
 
 proptest! {

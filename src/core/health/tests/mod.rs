@@ -9,7 +9,8 @@ use std::net::IpAddr;
 use proptest::prelude::*;
 
 use super::already_sent::AlreadySent;
-use super::decide::{TELL, needed};
+use super::decide::MARK_PROPAGATION;
+use super::floor::needed;
 use super::weights::{is_step, share};
 use super::*;
 use crate::ring::{Level, TierCommand};

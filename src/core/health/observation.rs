@@ -1,0 +1,142 @@
+//! Collects all that the transitions of one backend depend on.
+
+use super::decide::{COMMAND_RETRY, MARK_PROPAGATION};
+use super::{Backend, Capacity, FenceStatus, Health, Kind, Mark, Verdict, View};
+use crate::ring::TierCommand;
+use homing_wire::health::STEPS;
+use homing_wire::identity::BackendId;
+
+/// The state of a backend: its mark, together with what the ring says of it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum BackendState {
+    /// Up, and left to health.
+    InService,
+    /// Up, and without its weight because it greets no new client.
+    Full {
+        /// The operator's weight.
+        weight: u32,
+    },
+    /// Failed, and keeps its users until the fence command has succeeded.
+    Fencing(FenceStatus),
+    /// Failed, and is being taken down.
+    GoingDown,
+    /// Taken down by health.
+    Down,
+    /// Coming back. It is still down at the beginning.
+    SlowStart {
+        /// The operator's weight.
+        weight: u32,
+        step: u8,
+    },
+    /// Up or down as an operator has left it.
+    ManualOverride,
+    /// Down, and not by health.
+    Disabled,
+    /// Up since health has taken it down, and no proxy knows of a command.
+    Enabled,
+    /// Up or down as before health's last change. A proxy that was away has brought an outdated list.
+    Reverted,
+}
+
+/// One backend at one moment.
+pub(super) struct Observation<'v> {
+    pub id: BackendId,
+    pub backend: &'v Backend,
+    pub mark: Mark,
+    pub state: BackendState,
+    /// What a quorum says.
+    pub vote: Verdict,
+    /// The capacity of the tag, if the floor keeps this failed or full backend in service.
+    pub floor: Option<Capacity>,
+    /// A check of some proxy applies to the backend.
+    pub is_checked: bool,
+    /// The seconds for which a flapping backend must still pass its checks.
+    pub hold_down: u64,
+    /// The backend is a standby that is down, and has no primary to catch up from.
+    pub is_stale_standby: bool,
+    /// The backend is down, and its users are to be moved now.
+    pub is_flush_due: bool,
+    /// The fence command may be running for the backend.
+    pub is_fence_running: bool,
+    /// The backend is fenced, or this proxy has given the command to take it down.
+    pub is_committed: bool,
+    /// The mark that the backend gets if it turns out to be down: it may have to be fenced first.
+    pub kind_when_down: Kind,
+    /// This proxy's last command for the backend, while that may still arrive.
+    pub pending: Option<TierCommand>,
+    /// The other proxies have had time to learn the mark.
+    pub is_propagated: bool,
+    /// The step with which a slow start begins: the last one if there is none.
+    pub first_step: u8,
+    /// The present step of the slow start has lasted long enough.
+    pub is_step_over: bool,
+}
+
+impl Health {
+    pub(super) fn observe<'v>(
+        &self,
+        id: BackendId,
+        backend: &'v Backend,
+        view: &View,
+    ) -> Observation<'v> {
+        let now = self.now;
+        let state = self.state(id, backend);
+        let vote = self.consensus(id, view, now);
+        let should_leave = !backend.down && matches!(vote, Verdict::Failed | Verdict::NotAccepting);
+        let last_command = self.commands.get(&id);
+        let pending = last_command.filter(|(_, at)| now.since(*at) < COMMAND_RETRY);
+        let age = self.marks.age(id, now);
+        Observation {
+            id,
+            backend,
+            mark: self.marks.get(id),
+            vote,
+            floor: should_leave
+                .then(|| self.floor(id, backend, view))
+                .flatten(),
+            is_checked: self.is_checked(id, now),
+            hold_down: self.hold_down(id, backend, view, now),
+            is_stale_standby: self.is_stale_standby(backend, view, now),
+            is_flush_due: state == BackendState::Down && self.is_flush_due(id, backend, view),
+            is_fence_running: self.fence_runs_at(id, now).is_some(),
+            is_committed: last_command.is_some() || self.is_fenced(id, backend, now),
+            kind_when_down: self.mark_when_down(backend),
+            pending: pending.map(|(command, _)| command.clone()),
+            is_propagated: age >= MARK_PROPAGATION,
+            first_step: if self.policy.slow_start > 0 {
+                0
+            } else {
+                STEPS - 1
+            },
+            is_step_over: age >= self.policy.slow_start / u64::from(STEPS - 1),
+            state,
+        }
+    }
+
+    fn state(&self, id: BackendId, backend: &Backend) -> BackendState {
+        if let Some(status) = self.fence_status(id, backend, self.now) {
+            return BackendState::Fencing(status);
+        }
+        let mark = self.marks.get(id);
+        // A real change of the state has a later time than health's.
+        let is_outdated = mark.at > 0 && backend.changed.0 <= mark.at;
+        match (mark.kind, backend.down) {
+            (Kind::Held, _) => BackendState::ManualOverride,
+            (Kind::Auto, false) => {
+                mark.weight
+                    .map_or(BackendState::InService, |weight| BackendState::Full {
+                        weight,
+                    })
+            }
+            (Kind::Falling, _) => BackendState::GoingDown,
+            (Kind::Down, true) => BackendState::Down,
+            (Kind::Rising(step), _) => BackendState::SlowStart {
+                weight: mark.weight.unwrap_or(backend.weight),
+                step,
+            },
+            (Kind::Auto, true) | (Kind::Down, false) if is_outdated => BackendState::Reverted,
+            (Kind::Auto, true) => BackendState::Disabled,
+            (Kind::Down, false) => BackendState::Enabled,
+        }
+    }
+}

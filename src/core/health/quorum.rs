@@ -1,0 +1,148 @@
+//! Counts the votes, and elects the proxy that decides: the lowest one that is heard, acts, and has its place in the ring.
+
+use super::votes::{Insight, Tally, Voter};
+use super::{Health, Obstacle, Verdict, View};
+use crate::Mono;
+use crate::availability::NoQuorum;
+use homing_wire::identity::BackendId;
+
+/// What this proxy may change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Role {
+    /// The proxy changes the states and weights of backends.
+    Leader,
+    /// No proxy acts any more. This one restores the weights that health has changed.
+    Caretaker,
+    /// The proxy only votes.
+    Follower,
+}
+
+impl Health {
+    /// How many proxies must agree.
+    pub(super) fn quorum(&self, view: &View) -> u32 {
+        let all = u32::try_from(view.proxies.len().max(1)).unwrap_or(u32::MAX);
+        match self.policy.quorum {
+            0 => all / 2 + 1,
+            quorum => quorum.min(all),
+        }
+    }
+
+    /// The votes that are heard, if they are too few for a failover. `None` also where no failover is meant to be:
+    /// without checks, without `health_act`, and beside Dovecot's directors.
+    pub fn lacking_quorum(&self, now: Mono) -> Option<NoQuorum> {
+        let view = self.view.as_ref().filter(|it| it.handshaked)?;
+        let is_meant = self.acts() && view.neighbours.iter().all(|(_, is_homing)| *is_homing);
+        let votes = u32::try_from(self.votes.voters(now).count() + 1).unwrap_or(u32::MAX);
+        let needed = self.quorum(view);
+        (is_meant && votes < needed).then_some(NoQuorum { votes, needed })
+    }
+
+    /// What all proxies say of a backend whose votes count here, this one included.
+    pub(super) fn tally(&self, backend: BackendId, now: Mono) -> Tally {
+        let own = self.verdict(backend).0;
+        let insight = Insight {
+            is_shared: self.is_left_out(backend),
+            is_full: own == Verdict::NotAccepting,
+        };
+        let mut tally = self.votes.tally(backend, insight, now);
+        tally.add(own);
+        tally
+    }
+
+    /// What a quorum says of a backend; unknown: there is none.
+    pub(super) fn consensus(&self, backend: BackendId, view: &View, now: Mono) -> Verdict {
+        let (tally, quorum) = (self.tally(backend, now), self.quorum(view));
+        match tally {
+            _ if tally.failed >= quorum => Verdict::Failed,
+            _ if tally.good >= quorum => Verdict::Good,
+            _ if tally.failed + tally.not_accepting >= quorum => Verdict::NotAccepting,
+            _ => Verdict::Unknown,
+        }
+    }
+
+    /// Whether so many other proxies find a backend good that the rest of those heard are no quorum.
+    pub(super) fn is_outvoted(&self, backend: BackendId, view: &View, now: Mono) -> bool {
+        let good = self.votes.tally(backend, Insight::default(), now).good as usize;
+        let heard = self.votes.voters(now).count() + 1;
+        good > 0 && heard - good < self.quorum(view) as usize
+    }
+
+    /// Whether this proxy checks, and orders what follows.
+    pub(super) fn acts(&self) -> bool {
+        self.policy.act && self.policy.checks.iter().any(|check| check.failover)
+    }
+
+    /// The proxies whose votes count, this one included.
+    pub(super) fn all_voters(&self, view: &View, now: Mono) -> Vec<Voter> {
+        let mut voters: Vec<Voter> = self.votes.voters(now).collect();
+        voters.push(Voter {
+            id: view.me,
+            acts: self.acts(),
+            joined: view.joined,
+            knows_fence: true,
+            has_fence_command: self.has_fence_command(),
+        });
+        voters
+    }
+
+    /// This proxy's role, and why it is not the leader.
+    pub(super) fn elect(&self, view: &View, now: Mono) -> (Role, Option<Obstacle>) {
+        let mut voters = self.all_voters(view, now);
+        if self.tier_has_fence_command() {
+            // An older version would not wait for the command. `AlreadySent` makes it stand back.
+            for voter in &mut voters {
+                voter.acts &= voter.knows_fence;
+            }
+        }
+        let passive = if self.policy.act {
+            Obstacle::Unchecked
+        } else {
+            Obstacle::OnlyReports
+        };
+        let any_acts = voters.iter().any(|voter| voter.acts);
+        match self.why_not_elected(view, &voters, now) {
+            None if any_acts => (Role::Leader, None),
+            None => (Role::Caretaker, Some(passive)),
+            Some(obstacle) if any_acts => (Role::Follower, Some(obstacle)),
+            Some(_) => (Role::Follower, Some(passive)),
+        }
+    }
+
+    fn why_not_elected(&self, view: &View, voters: &[Voter], now: Mono) -> Option<Obstacle> {
+        if !view.handshaked || self.recalled.is_waiting() {
+            return Some(Obstacle::NotJoined);
+        }
+        let neighbours = view.neighbours.iter().copied();
+        let mut neighbours = neighbours.chain(self.votes.neighbours(now));
+        // Anyone who stands in the ring without a vote has a neighbour who has one, or nobody votes.
+        let strange = neighbours.find(|(id, homing)| {
+            let votes = *id == view.me || self.votes.has_voted(*id);
+            !homing || !votes
+        });
+        if let Some((id, _)) = strange {
+            return Some(Obstacle::Mixed(id));
+        }
+        let quorum = self.quorum(view);
+        let have = u32::try_from(voters.len()).unwrap_or(u32::MAX);
+        if have < quorum {
+            return Some(Obstacle::NoQuorum(have, quorum));
+        }
+        let first = voters
+            .iter()
+            .min_by_key(|voter| (!voter.acts, !voter.joined, voter.id));
+        let other = first.filter(|voter| voter.id != view.me);
+        other.map(|voter| Obstacle::Other(voter.id))
+    }
+
+    /// Whether a backend should be taken down as far as is known here, where a quorum cannot be had.
+    pub(super) fn looks_bad(&self, backend: BackendId, consensus: Verdict) -> bool {
+        consensus == Verdict::Failed
+            || self.verdict(backend).0 == Verdict::Failed
+            || self.fails_left_out(backend).is_some()
+    }
+
+    /// Whether a check of any proxy concerns a backend.
+    pub(super) fn is_checked(&self, backend: BackendId, now: Mono) -> bool {
+        self.watches_of(backend).next().is_some() || self.tally(backend, now).is_any()
+    }
+}
