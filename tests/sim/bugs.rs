@@ -44,6 +44,14 @@ pub enum Bug {
     NoSweep,
     /// A proxy serves for longer than its lease.
     LeaseOutlived,
+    /// Of `backend enable` health hears only the release.
+    HoldDropped,
+    /// A backend counts as full without any session.
+    SessionsAssumed,
+    /// A shared failure also discards the probes that pass.
+    PassesDiscarded,
+    /// No user is moved while the vote on any backend is tied.
+    TieBlocksFlush,
 }
 
 /// What a bug has to know of the process that writes.

@@ -1,34 +1,37 @@
-//! Seeds in which backends fail and health decides (docs/guides/failover.md). The checks read only what logins would:
-//! the backends and the users of each proxy.
+//! Seeds in which backends fail, operators interfere and proxies have faults, while health decides
+//! (docs/guides/failover.md). After each burst of such events `recovery` judges the tier.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use homing_core::backends::Backend;
 use homing_core::health::{Plan, Policy, Rhythm};
 use homing_wire::identity::BackendId;
+use homing_wire::time::nanos;
 
-use crate::flush::left_behind;
-use crate::health_threads::{HealthThreads, Outage};
-use crate::node::backend_ip;
+use crate::bugs::Bug;
+use crate::farm::Defect;
+use crate::faults::Cure;
+use crate::health_operator::{Command, Intentions};
+use crate::health_threads::HealthThreads;
 use crate::options::{Fault, MS, Options, SECOND};
+use crate::recovery::{Judge, Service, passes, service};
 use crate::report::Report;
 use crate::rng::Rng;
 use crate::size::calm_options;
 use crate::trace::say;
-use crate::world::World;
+use crate::world::{Violation, World};
 use crate::{Outcome, finish, number, run_all};
 
 /// Seeds of a run that says nothing else.
 const SEEDS: u64 = 6;
 const ONE_SEED: &str = "HOMING_SIM_HEALTH_SEED";
 
-/// With four, the floor of 50 % would let health take a second one down: only the quorum keeps that in service.
-const BACKENDS: usize = 4;
-/// Time enough for three probes to time out, for the votes, and for a command to go round the ring.
-const VERDICT: u64 = 20 * SECOND;
-/// From the end of the last fault to the result of a failover or a return. Failed probes count for a minute, a lost
-/// command is repeated after 35 s, and a slow start takes 20 s.
-const SETTLED: u64 = 120 * SECOND;
+/// The bursts of events in a seed, before all is repaired.
+const BURSTS: usize = 3;
+/// From the last change to the recovery, without the configured waits.
+const RECOVERY: u64 = 120 * SECOND;
+/// A switch of a pair forgets users, which the checks of a calm ring take for a fault.
+const NEVER_CALM: u64 = u64::MAX / 4;
 
 const FAULTS: [Fault; 8] = [
     Fault::Cut,
@@ -41,209 +44,360 @@ const FAULTS: [Fault; 8] = [
     Fault::Leave,
 ];
 
-/// One backend fails for a majority of the proxies and recovers, while another one fails for a minority.
-struct Failover<'a> {
-    world: &'a mut World,
-    threads: HealthThreads,
-    /// The backend that has failed for a majority. No other one may ever be down.
-    dead: Option<BackendId>,
-    has_state_files: bool,
+/// A tier with health checks, and what has been done to it.
+pub struct Site<'a> {
+    pub world: &'a mut World,
+    pub threads: HealthThreads,
+    pub intentions: Intentions,
+    /// What each backend did for the proxies at the last tick.
+    services: Vec<(BackendId, Service)>,
+    /// The time of the last change. It lies ahead while a fault of a proxy is still to end.
+    changed: u64,
+    /// The proxies that stay off until the next burst.
+    stopped: BTreeSet<usize>,
+    /// A proxy has had a fault in this burst, so the others may have missed its sessions at a full backend.
+    is_disturbed: bool,
 }
 
-impl Failover<'_> {
+impl Site<'_> {
     fn run(&mut self) {
-        self.pass(15 * SECOND);
-        let proxies = self.world.options.proxies;
-        let first = self.world.rng.index(BACKENDS);
-        let dead = backend_ip(first);
-        let weight = copies(self.world, dead).next().unwrap().weight;
-
-        let disputed = backend_ip((first + 1) % BACKENDS);
-        let minority = self.begin_outage(disputed, proxies / 2);
-        if !self.world.options.strict && self.world.rng.percent(50) {
-            // The minority hears no vote against its own.
-            self.world.split(|n| minority.contains(&n));
+        self.pass(30 * SECOND);
+        for backend in self.world.nodes[0]
+            .process
+            .as_ref()
+            .unwrap()
+            .ring
+            .backends()
+            .iter()
+        {
+            self.intentions.weights.insert(backend.id, backend.weight);
+            self.services.push((backend.id, Service::Works));
         }
-        self.pass(VERDICT);
-        if proxies.is_multiple_of(2) {
-            // While the votes on one backend are tied, health may move no user away from another one.
+        for _ in 0..BURSTS {
+            self.start_stopped_proxies();
+            for _ in 0..self.world.rng.between(1, 4) {
+                self.draw_event();
+                self.note_change();
+                let longest = self.world.rng.pick(&[SECOND, self.detection_time()]);
+                let pause = self.world.rng.below(longest);
+                self.pass(pause);
+            }
+            self.expect_recovery();
+        }
+        self.start_stopped_proxies();
+        say!(self.world, "all backends are repaired");
+        for (backend, _) in self.services.clone() {
+            self.world.farm.repair(backend);
+        }
+        self.note_change();
+        for backend in self.intentions.held.clone() {
+            self.give(Command::Enable, backend);
+        }
+        self.expect_recovery();
+    }
+
+    fn draw_event(&mut self) {
+        let world = &mut *self.world;
+        let (any, _) = world.rng.pick(&self.services);
+        let mut troubled = self.services.clone();
+        troubled.retain(|(id, service)| {
+            *service != Service::Works || self.intentions.held.contains(id) || *id == any
+        });
+        let (troubled, _) = world.rng.pick(&troubled);
+        match world.rng.below(20) {
+            0..=5 => self.break_backend(any),
+            6 => {
+                // A rack fails.
+                for (backend, _) in self.services.clone() {
+                    if self.world.rng.percent(70) {
+                        self.world.farm.defects.insert(backend, Defect::Frozen);
+                        say!(self.world, "{backend}: Frozen");
+                    }
+                }
+            }
+            7..=9 => {
+                let proxies = world.options.proxies;
+                let first = world.rng.index(proxies);
+                for n in first..first + world.rng.pick(&[1, proxies / 2, proxies / 2 + 1, proxies])
+                {
+                    say!(world, "{any} is cut off from [{}]", n % proxies);
+                    world.farm.cut.entry((n % proxies, any)).or_default();
+                }
+            }
+            10..=13 => {
+                say!(world, "{troubled} is repaired");
+                world.farm.repair(troubled);
+                if world.rng.percent(30) {
+                    let pause = world.rng.below(15 * SECOND);
+                    self.pass(pause);
+                    self.draw_command(troubled);
+                }
+            }
+            14..=16 => self.draw_command(troubled),
+            _ => self.disturb_proxy(),
+        }
+    }
+
+    fn break_backend(&mut self, backend: BackendId) {
+        let world = &mut *self.world;
+        let (defect, ends_sessions) = world.rng.pick(&[
+            (Defect::Stopped, true),
+            (Defect::Stopped, true),
+            (Defect::Frozen, false),
+            (Defect::ServiceStopped("pop3"), false),
+            (Defect::ServiceStopped("lmtp"), false),
+            (Defect::NoGreeting, true),
+            (Defect::NoGreeting, false),
+            (Defect::NoGreeting, false),
+        ]);
+        say!(
+            world,
+            "{backend}: {defect:?}, sessions end: {ends_sessions}"
+        );
+        world.farm.defects.insert(backend, defect);
+        if ends_sessions {
+            world.end_sessions_at(backend);
+        }
+        if self.threads.policy.fence_limit.is_some() && world.rng.percent(25) {
+            say!(world, "{backend} cannot be fenced");
+            world.farm.unfenceable.insert(backend);
+        } else {
+            world.farm.unfenceable.remove(&backend);
+        }
+    }
+
+    fn draw_command(&mut self, backend: BackendId) {
+        // 6 is also a step in the slow start of most backends.
+        let weight = self.world.rng.pick(&[0, 6, 37]);
+        let mut commands = vec![
+            Command::Enable,
+            Command::Enable,
+            Command::Disable,
+            Command::Hold,
+            Command::Release,
+            Command::Weight(weight),
+        ];
+        commands.extend(
             self.threads
-                .outages
-                .get_mut(&disputed)
-                .unwrap()
-                .seen_by
-                .pop_first();
-        }
-
-        let majority = self.world.rng.pick(&[proxies / 2 + 1, proxies]);
-        self.begin_outage(dead, majority);
-        self.dead = Some(dead);
-        self.disturb();
-        let is_down = |world: &World| copies(world, dead).all(|backend| backend.down);
-        self.expect("health: failover", |world| {
-            is_down(world) && left_behind(world, &[dead]).is_none()
-        });
-        let end = self.world.now + VERDICT;
-        if self.pass_until(end, |world| !is_down(world)) {
-            self.world
-                .fail("health: quorum", format!("{dead} is back, and still fails"));
-        }
-
-        say!(self.world, "{dead} recovers");
-        self.threads.outages.remove(&dead);
-        self.disturb();
-        self.expect("health: return", |world| {
-            copies(world, dead).all(|backend| {
-                !backend.down
-                    && (backend.weight == weight || has_lost_last_step(world, backend, weight))
-            })
-        });
+                .policy
+                .fence_limit
+                .map(|_| Command::OverruleFence),
+        );
+        commands.extend(self.world.options.has_standby.then_some(Command::Failback));
+        let command = self.world.rng.pick(&commands);
+        self.give(command, backend);
     }
 
-    /// Makes a backend fail for `count` proxies, and returns them.
-    fn begin_outage(&mut self, backend: BackendId, count: usize) -> BTreeSet<usize> {
-        let proxies = self.world.options.proxies;
-        let first = self.world.rng.index(proxies);
-        let seen_by: BTreeSet<usize> = (first..first + count).map(|n| n % proxies).collect();
-        let outage = Outage {
-            seen_by: seen_by.clone(),
-            hangs: self.world.rng.percent(50),
-        };
-        say!(self.world, "{backend}: {outage:?}");
-        self.threads.outages.insert(backend, outage);
-        seen_by
+    /// Without fencing a pair keeps to one side only while the ring is whole.
+    fn disturb_proxy(&mut self) {
+        let world = &mut *self.world;
+        if world.options.has_standby && !world.options.fencing {
+            return;
+        }
+        self.threads.save(world);
+        if !self.is_disturbed && world.options.proxies >= 3 && world.rng.percent(50) {
+            self.threads.lose_files(world);
+        }
+        self.is_disturbed = true;
+        let calm = std::mem::replace(&mut world.disturbed, world.now);
+        if world.options.strict {
+            world.begin_fault(Fault::Leave);
+        } else if world.rng.percent(25) {
+            let n = world.rng.index(world.options.proxies);
+            say!(world, "[{n}] stays off");
+            world.stop(n, true);
+            self.stopped.insert(n);
+        } else {
+            let fault = world.rng.pick(&FAULTS);
+            world.begin_fault(fault);
+        }
+        self.changed = self.changed.max(world.disturbed);
+        world.disturbed = world.disturbed.max(calm);
     }
 
-    /// Begins up to two faults of proxies while health is at work.
-    fn disturb(&mut self) {
-        for _ in 0..self.world.rng.below(3) {
-            let time = self.world.rng.below(VERDICT);
-            self.pass(time);
-            if self.has_state_files {
-                self.threads.save(self.world);
-            }
-            let fault = match self.world.options.strict {
-                true => Fault::Leave,
-                false => self.world.rng.pick(&FAULTS),
+    fn start_stopped_proxies(&mut self) {
+        self.is_disturbed = !self.stopped.is_empty();
+        for n in std::mem::take(&mut self.stopped) {
+            self.world.disturb(0);
+            self.world.cure(Cure::Restart(n));
+        }
+    }
+
+    /// The time for the recovery begins again.
+    pub fn note_change(&mut self) {
+        self.changed = self.changed.max(self.world.now);
+    }
+
+    /// Time enough for a fault to be found, for the votes, and for a command to go round the ring.
+    fn detection_time(&self) -> u64 {
+        let rhythm = self.threads.policy.checks[0].rhythm;
+        u64::from(rhythm.fall + 1) * rhythm.interval + 2 * rhythm.timeout
+    }
+
+    /// The slow start, the wait after a relapse, and the fence commands that hang before another one has its turn.
+    fn configured_waits(&self) -> u64 {
+        let policy = &self.threads.policy;
+        let commands = 1 + self.world.farm.unfenceable.len() as u64;
+        policy.slow_start + policy.relapse_wait + commands * policy.fence_limit.map_or(0, nanos)
+    }
+
+    /// The tier must recover in time, and stay so for as long as health needs to change its mind.
+    fn expect_recovery(&mut self) {
+        let mut last_violation = self.world.now;
+        while self.world.violation.is_none()
+            && self.world.now < last_violation.max(self.changed) + self.detection_time()
+        {
+            self.pass(2 * SECOND);
+            let Some(Violation { name, text }) = self.judge() else {
+                continue;
             };
-            self.world.begin_fault(fault);
-        }
-    }
-
-    /// Waits for the end of all faults. The ring must then come to be whole, with `is_done` true of it.
-    fn expect(&mut self, name: &'static str, is_done: impl Fn(&World) -> bool) {
-        self.pass(self.world.disturbed.saturating_sub(self.world.now));
-        let is_settled =
-            |world: &World| world.is_whole() && is_done(world) && world.disagreement().is_none();
-        if !self.pass_until(self.world.now + SETTLED, is_settled) {
-            let copies = self.dead.iter().flat_map(|&dead| copies(self.world, dead));
-            let states = Vec::from_iter(copies.map(|backend| (backend.down, backend.weight)));
-            self.world
-                .fail(name, format!("down and weight at each proxy: {states:?}"));
-        }
-    }
-
-    fn pass(&mut self, time: u64) {
-        self.pass_until(self.world.now + time, |_| false);
-    }
-
-    /// Returns whether `is_reached` became true before `end`, and before any violation.
-    fn pass_until(&mut self, end: u64, is_reached: impl Fn(&World) -> bool) -> bool {
-        while self.world.now < end && self.world.violation.is_none() {
-            if is_reached(self.world) {
-                return true;
+            last_violation = self.world.now;
+            if last_violation > self.changed + RECOVERY + self.configured_waits() {
+                self.world.fail(name, text);
             }
-            self.threads.tick(self.world);
-            self.check_quorum();
         }
-        false
-    }
-
-    fn check_quorum(&mut self) {
-        let mut working = (0..BACKENDS)
-            .map(backend_ip)
-            .filter(|&id| Some(id) != self.dead);
-        if let Some(id) = working.find(|&id| copies(self.world, id).any(|backend| backend.down)) {
-            let text = format!("{id} is down, and has failed for no majority");
-            self.world.fail("health: quorum", text);
+        say!(self.world, "at rest");
+        if self.world.running_proxies().count() >= self.world.majority() {
+            self.world.farm.accusers.clear();
+            self.tick();
         }
     }
+
+    fn judge(&mut self) -> Option<Violation> {
+        let world = &*self.world;
+        if world.now < self.changed || world.running_proxies().count() < world.majority() {
+            return None;
+        }
+        let rows_at = |n: usize| {
+            Some(
+                self.threads
+                    .at(n)?
+                    .rows(world.nodes[n].clocks(world.now).mono),
+            )
+        };
+        let rows = Vec::from_iter(world.running_proxies().filter_map(rows_at).flatten());
+        world.running_proxies().find_map(|n| {
+            let judge = Judge::of(world, &self.threads.policy, &self.intentions, n);
+            let violation = |name, text| Violation {
+                name,
+                text: format!("[{n}] {text}"),
+            };
+            let unrecovered = judge
+                .unrecovered()
+                .map(|text| violation("R1 recovery", text));
+            unrecovered.or_else(|| Some(violation("R1 status", judge.unexplained(&rows)?)))
+        })
+    }
+
+    pub fn pass(&mut self, time: u64) {
+        let end = self.world.now + time;
+        while self.world.now < end && self.world.violation.is_none() {
+            self.tick();
+        }
+    }
+
+    /// The end of the last session at a full backend is a change too, and so is the start of a proxy.
+    pub fn tick(&mut self) {
+        let world = &mut *self.world;
+        let policy = &self.threads.policy;
+        let is_away = |n: usize| world.nodes[n].process.is_none() && !self.stopped.contains(&n);
+        let mut has_changed = (0..world.options.proxies).any(is_away);
+        for (backend, known) in &mut self.services {
+            let service = service(world, policy, *backend);
+            has_changed |= std::mem::replace(known, service) != service;
+            for n in 0..world.options.proxies {
+                if !passes(world, policy, n, *backend)
+                    && (service != Service::Full || self.is_disturbed)
+                {
+                    world.farm.accusers.entry(*backend).or_default().insert(n);
+                }
+            }
+        }
+        if has_changed {
+            self.note_change();
+        }
+        self.threads.tick(self.world);
+    }
 }
 
-/// A backend as each running proxy has it.
-fn copies(world: &World, id: BackendId) -> impl Iterator<Item = &Backend> {
-    let processes = world.nodes.iter().filter_map(|node| node.process.as_ref());
-    processes.map(move |process| process.ring.backends().find(id).unwrap())
-}
-
-/// Whether a slow start has ended one step short of `weight`, because a proxy was joining. The list of backends in its
-/// handshake can undo a command that has overtaken it, as it can an operator's.
-fn has_lost_last_step(world: &World, backend: &Backend, weight: u32) -> bool {
-    let dialled = world.nodes[0].clocks(world.dialled).wall;
-    backend.weight == weight * 4 / 5
-        && backend.ordered.0.abs_diff(dialled.0) <= 3
-        && world.now > world.dialled + VERDICT
-}
-
+/// A quarter of the seeds has the default interval and timeout.
 fn policy(rng: &mut Rng) -> Policy {
-    let check = Plan {
-        name: "imap".to_owned(),
+    let (interval, timeout) = rng.pick(&[(2, 2), (2, 2), (2, 3), (10, 5)]);
+    let check = |&(protocol, port): &(&'static str, u16)| Plan {
+        name: protocol.to_owned(),
         rhythm: Rhythm {
-            interval: 2 * SECOND,
-            timeout: 3 * SECOND,
+            interval: interval * SECOND,
+            timeout: timeout * SECOND,
             rise: 2,
             fall: 3,
             fall_share: 60,
         },
-        port: 143,
-        protocol: "imap",
+        port,
+        protocol,
         tag: None,
         except_tags: BTreeSet::new(),
         backends: BTreeSet::new(),
-        failover: true,
+        failover: protocol != "lmtp",
     };
+    let services = [("imap", 143), ("lmtp", 24), ("pop3", 110)];
     Policy {
-        checks: vec![check],
+        checks: services[..=rng.index(3)].iter().map(check).collect(),
         default_checks: Vec::new(),
         quorum: 0,
-        floor: 50,
-        slow_start: rng.pick(&[0, 20, 20]) * SECOND,
-        relapse_wait: 600 * SECOND,
-        act: true,
-        fence_limit: None,
+        floor: rng.pick(&[0, 50, 50, 50]),
+        slow_start: rng.pick(&[0, 20]) * SECOND,
+        relapse_wait: rng.pick(&[0, 0, 40]) * SECOND,
+        act: !rng.percent(3),
+        fence_limit: rng.percent(30).then_some(Duration::from_secs(10)),
     }
 }
 
-/// A third of the seeds is strict and a third has fencing: in both no fault excuses a user on two backends.
-fn run(seed: u64, print: bool) -> Outcome {
+/// In strict seeds and in those with fencing no fault excuses a user on two backends.
+pub fn run(seed: u64, bug: Option<Bug>, print: bool) -> Outcome {
     let mut rng = Rng::new(seed ^ 0x4ea1_7400);
-    let fencing = seed % 3 == 1;
+    let proxies = rng.pick(&[1, 2, 2, 3, 3, 3, 4, 5]);
+    let fencing = proxies >= 3 && rng.percent(50);
+    let has_standby = rng.percent(20);
     let slowest = rng.pick(&[2 * MS, 20 * MS, 100 * MS]);
     let options = Options {
-        strict: seed.is_multiple_of(3),
+        strict: !fencing && !has_standby && proxies > 1 && rng.percent(50),
         fencing,
-        proxied: if fencing { 100 } else { 50 },
+        has_standby,
+        proxied: if fencing || has_standby { 100 } else { 50 },
         users: 20,
-        backends: BACKENDS,
-        // No user leaves the dead backend by expiring.
-        expire_secs: 900,
-        login_every: SECOND,
+        tags: 1 + usize::from(has_standby),
+        backends: rng.pick(if has_standby {
+            &[2, 2, 3]
+        } else {
+            &[1, 2, 3, 3, 3, 4, 4, 6]
+        }),
+        // No user leaves a dead backend by expiring.
+        expire_secs: 3600,
+        login_every: 2 * SECOND,
         latency: (slowest / 20, slowest),
         skew: 499 * MS,
         kick_time: rng.pick(&[MS, 800 * MS]),
-        ..calm_options(rng.pick(&[3, 3, 4, 5]))
+        ..calm_options(proxies)
     };
-    let threads = HealthThreads::new(policy(&mut rng));
-    let has_state_files = rng.percent(50);
-    let world = World::of(options, (rng, Rng::new(!seed)), None, print);
+    let policy = policy(&mut rng);
+    let witness = (proxies >= 3 && rng.percent(30)).then(|| rng.index(proxies));
+    let mut world = World::of(options, (rng, Rng::new(!seed)), bug, print);
+    say!(world, "{policy:?}, witness {witness:?}");
+    world.farm.witness = witness;
+    if has_standby {
+        world.disturbed = NEVER_CALM;
+    }
     let outcome = finish(seed, world, |world| {
-        let mut failover = Failover {
+        let mut site = Site {
             world,
-            threads,
-            dead: None,
-            has_state_files,
+            threads: HealthThreads::new(policy),
+            intentions: Intentions::default(),
+            services: Vec::new(),
+            changed: 0,
+            stopped: BTreeSet::new(),
+            is_disturbed: false,
         };
-        failover.run();
+        site.run();
     });
     Outcome {
         variable: ONE_SEED,
@@ -255,12 +409,12 @@ fn run(seed: u64, print: bool) -> Outcome {
 #[test]
 fn health_seeds() {
     if std::env::var(ONE_SEED).is_ok() {
-        assert_eq!(run(number(ONE_SEED, 0), true).violation, None);
+        assert_eq!(run(number(ONE_SEED, 0), None, true).violation, None);
         return;
     }
     let from = number("HOMING_SIM_FROM", 0);
     let seeds = from..from + number("HOMING_SIM_SEEDS", SEEDS);
-    let report = Report::of(|| run_all(seeds, |seed| run(seed, false)));
+    let report = Report::of(|| run_all(seeds, |seed| run(seed, None, false)));
     println!("{report}");
     assert!(report.is_clean(), "{}", report.failures());
     assert!(report.logins_succeed());

@@ -2,13 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use homing_core::UserHash;
 use homing_core::health::already_sent::AlreadySent;
-use homing_core::health::{Backend, Failure, Health, Policy, Probe, Step, View};
-use homing_core::ring::{Request, Ticket};
+use homing_core::health::{
+    Backend, Decision, Failure, Health, Policy, Probe, ProbeBudget, Row, Step, View,
+};
+use homing_core::pairs::PairRole;
+use homing_core::ring::{Request, Ticket, TierCommand};
+use homing_core::users::shard_of;
 use homing_wire::health::{Line, MINOR, MarkLine};
 use homing_wire::identity::BackendId;
 
-use crate::node::Process;
+use crate::bugs::Bug;
+use crate::farm::{Defect, Response};
 use crate::options::SECOND;
 use crate::trace::say;
 use crate::world::{At, World};
@@ -20,22 +26,12 @@ const HEARTBEAT: u64 = SECOND;
 /// A connection on which nothing arrives for so long is closed.
 const SILENCE: u64 = 15 * SECOND;
 
-/// How a backend fails.
-#[derive(Debug)]
-pub struct Outage {
-    /// The proxies whose probes fail. For the others the backend works.
-    pub seen_by: BTreeSet<usize>,
-    /// Whether probes time out. Otherwise they are refused.
-    pub hangs: bool,
-}
-
 /// The health threads of all proxies. Each starts, stands still and ends with its process.
 pub struct HealthThreads {
-    policy: Policy,
+    pub policy: Policy,
     threads: BTreeMap<usize, HealthThread>,
     /// The marks in the state file of each proxy.
     saved_marks: BTreeMap<usize, Vec<MarkLine>>,
-    pub outages: BTreeMap<BackendId, Outage>,
 }
 
 struct HealthThread {
@@ -46,6 +42,9 @@ struct HealthThread {
     /// The connections on which the other proxies vote, by sender.
     incoming: BTreeMap<usize, VoteConnection>,
     flushes: BTreeMap<Ticket, BackendId>,
+    /// The backend whose fence command runs, and when that ends.
+    fence_command: Option<(BackendId, u64)>,
+    budget: ProbeBudget,
     next_beat: u64,
     sent_news: u64,
 }
@@ -65,7 +64,6 @@ impl HealthThreads {
             policy,
             threads: BTreeMap::new(),
             saved_marks: BTreeMap::new(),
-            outages: BTreeMap::new(),
         }
     }
 
@@ -89,16 +87,37 @@ impl HealthThreads {
         }
     }
 
+    /// Deletes all state files.
+    pub fn lose_files(&mut self, world: &mut World) {
+        self.saved_marks.clear();
+        world.nodes.iter_mut().for_each(|node| node.memory = None);
+    }
+
+    /// The health of a proxy that runs.
+    pub fn at(&mut self, n: usize) -> Option<&mut Health> {
+        self.threads.get_mut(&n).map(|thread| &mut thread.health)
+    }
+
     fn turn(&mut self, n: usize, world: &mut World) {
         let mut thread = self.threads.remove(&n).unwrap_or_else(|| {
+            // Each process has its own budget.
+            for (_, lost) in world
+                .farm
+                .cut
+                .iter_mut()
+                .filter(|((from, _), _)| *from == n)
+            {
+                *lost = 0;
+            }
             let marks = self.saved_marks.remove(&n).unwrap_or_default();
             let health = Health::new(self.policy.clone()).recalling(marks);
             HealthThread::new(world.nodes[n].at(n), health)
         });
         thread.read_votes(world);
         thread.take_results(world);
+        thread.probe_sessions(world);
         thread.decide(world);
-        thread.begin_probes(&self.outages, world);
+        thread.begin_probes(world);
         if thread.next_beat <= world.now || thread.sent_news != thread.health.news() {
             thread.next_beat = world.now + HEARTBEAT;
             thread.sent_news = thread.health.news();
@@ -118,6 +137,8 @@ impl HealthThread {
             probes: Vec::new(),
             incoming: BTreeMap::new(),
             flushes: BTreeMap::new(),
+            fence_command: None,
+            budget: ProbeBudget::default(),
             next_beat: 0,
             sent_news: 0,
         }
@@ -179,11 +200,21 @@ impl HealthThread {
         }
     }
 
-    /// Tells health of the probes and the flushes that have ended.
-    fn take_results(&mut self, world: &World) {
+    /// Tells health of the probes, the fence command and the flushes that have ended.
+    fn take_results(&mut self, world: &mut World) {
         let now = world.nodes[self.at.node].clocks(world.now);
         for (_, probe, result) in self.probes.extract_if(.., |(end, ..)| *end <= world.now) {
             self.health.probed(probe, result, now.mono, now.wall);
+        }
+        if let Some((backend, _)) = self.fence_command.take_if(|(_, end)| *end <= world.now) {
+            let result = if world.farm.unfenceable.contains(&backend) {
+                Err("no route".to_owned())
+            } else {
+                world.farm.fenced.insert(backend);
+                world.end_sessions_at(backend);
+                Ok(())
+            };
+            self.health.fence_ended(result, now.mono);
         }
         let answered = (self.flushes).extract_if(.., |ticket, _| !world.asked.contains_key(ticket));
         for (_, backend) in answered {
@@ -194,7 +225,7 @@ impl HealthThread {
     fn decide(&mut self, world: &mut World) {
         let n = self.at.node;
         let now = world.nodes[n].clocks(world.now);
-        let view = view(world.nodes[n].process.as_ref().unwrap());
+        let view = view(world, n);
         for step in self
             .health
             .look(view, || world.more.next(), now.mono, now.wall)
@@ -204,49 +235,152 @@ impl HealthThread {
                     say!(world, "[{n}] {text}");
                     world.trace.bytes(text.as_bytes());
                 }
-                Step::Ask(request) => {
-                    if let Request::ResetUsers {
-                        backend: Some(backend),
-                        ..
-                    } = request
-                    {
-                        self.flushes.insert(Ticket(world.next_ticket), backend);
-                    }
-                    world.ask(n, &request);
+                Step::Ask(request) => self.ask(&request, world),
+                Step::RunFence { backend, until } => {
+                    check_accused(backend, world);
+                    let hangs = world.farm.unfenceable.contains(&backend) && world.more.percent(50);
+                    let end = if hangs {
+                        world.nodes[n].simulated(until)
+                    } else {
+                        world.now + 2 * SECOND
+                    };
+                    self.fence_command = Some((backend, end));
                 }
-                Step::RunFence { .. } | Step::KillFence => panic!("there is no fence command"),
+                Step::KillFence => {
+                    self.fence_command = None;
+                    self.health.fence_ended(Err("killed".to_owned()), now.mono);
+                }
             }
         }
     }
 
-    fn begin_probes(&mut self, outages: &BTreeMap<BackendId, Outage>, world: &mut World) {
+    fn ask(&mut self, request: &Request, world: &mut World) {
+        let n = self.at.node;
+        let mono = world.nodes[n].clocks(world.now).mono;
+        let backends = &self.health.view().unwrap().backends;
+        match *request {
+            Request::ResetUsers {
+                backend: Some(backend),
+                ..
+            } => {
+                if !backends[&backend].down {
+                    world.fail(
+                        "R2 sessions",
+                        format!("[{n}] flushes {backend}, which is up"),
+                    );
+                }
+                let is_tied = |row: &Row| row.tally.good > 0 && row.tally.good == row.tally.failed;
+                if world.bug == Some(Bug::TieBlocksFlush)
+                    && self.health.rows(mono).iter().any(is_tied)
+                {
+                    return self.health.flushed(backend, mono);
+                }
+                self.flushes.insert(Ticket(world.next_ticket), backend);
+            }
+            Request::Command(TierCommand::Down(backend)) => {
+                check_accused(backend, world);
+                let needs_fence = self.health.policy().fence_limit.is_some()
+                    && PairRole::serves(backends[&backend].role);
+                if needs_fence && !world.farm.fenced.contains(&backend) {
+                    world.fail(
+                        "S1 fence command",
+                        format!("[{n}] takes {backend} down unfenced"),
+                    );
+                }
+            }
+            Request::Command(TierCommand::Up(backend)) => {
+                world.farm.fenced.remove(&backend);
+            }
+            _ => {}
+        }
+        world.ask(n, request);
+    }
+
+    fn begin_probes(&mut self, world: &mut World) {
         let n = self.at.node;
         let mono = world.nodes[n].clocks(world.now).mono;
         for probe in self.health.due(usize::MAX, || world.more.next(), mono) {
-            let outage = outages
-                .get(&probe.backend)
-                .filter(|outage| outage.seen_by.contains(&n));
-            let time = match outage {
-                Some(outage) if outage.hangs => {
-                    self.health.policy().checks[probe.check].rhythm.timeout
-                }
-                _ => world.latency(),
+            let plan = &self.health.policy().checks[probe.check];
+            let response = world.farm.response(n, probe.backend, plan.protocol);
+            let lacks_greeting = matches!(response, Response::Silence | Response::Unreachable);
+            let time = if lacks_greeting {
+                plan.rhythm.timeout
+            } else {
+                world.latency()
             };
-            let failure = outage.map(|outage| Failure {
-                why: "outage".to_owned(),
-                lacks_greeting: outage.hangs,
-            });
-            self.probes
-                .push((world.now + time, probe, failure.map_or(Ok(()), Err)));
+            if matches!(response, Response::Greeting | Response::Silence)
+                && self.health.is_failing(probe)
+            {
+                self.budget.reset(probe.backend);
+            }
+            let is_shared = |row: &Row| matches!(row.decision, Decision::SharedFailure { .. });
+            let result = match response {
+                Response::Greeting
+                    if world.bug == Some(Bug::PassesDiscarded)
+                        && self.health.view().unwrap().backends[&probe.backend].down
+                        && self.health.rows(mono).iter().any(is_shared) =>
+                {
+                    self.health.not_probed(probe, "discarded".to_owned());
+                    continue;
+                }
+                Response::Greeting => Ok(()),
+                _ => Err(Failure {
+                    why: format!("{response:?}"),
+                    lacks_greeting,
+                }),
+            };
+            self.probes.push((world.now + time, probe, result));
+        }
+    }
+
+    /// Sends a command in one session at each backend without a greeting. On a path that is cut it ends the session.
+    fn probe_sessions(&mut self, world: &mut World) {
+        let n = self.at.node;
+        let mono = world.nodes[n].clocks(world.now).mono;
+        for backend in self.health.backends_in_doubt(mono) {
+            let session = world.sessions_at(n, backend).next();
+            let Some(session) = session.filter(|&session| self.budget.charge(backend, session))
+            else {
+                continue;
+            };
+            if let Some(lost) = world.farm.cut.get_mut(&(n, backend)) {
+                world.sessions.remove(&session);
+                *lost += 1;
+                if *lost > 2 {
+                    world.fail(
+                        "R2 sessions",
+                        format!("[{n}] probes end a third session at {backend}"),
+                    );
+                }
+            } else if world.farm.defects.get(&backend) == Some(&Defect::Frozen) {
+                self.budget.refund(backend, session);
+            } else {
+                self.budget.reset(backend);
+                self.health.session_passed(backend, "imap", mono);
+            }
         }
     }
 }
 
-/// What health is shown of the ring, of the published snapshot and of the user table.
-fn view(process: &Process) -> View {
+/// Health may end the sessions of a backend only if that has failed for a majority.
+fn check_accused(backend: BackendId, world: &mut World) {
+    if world.farm.accusers.get(&backend).map_or(0, BTreeSet::len) < world.majority() {
+        world.fail(
+            "R2 sessions",
+            format!("{backend} goes down, and has failed for no majority"),
+        );
+    }
+}
+
+/// What health is shown of the ring, of the published snapshot, of the user table and of the sessions.
+fn view(world: &World, n: usize) -> View {
+    let process = world.nodes[n].process.as_ref().unwrap();
     let ring = process.ring.view();
     let users_at = |slot: usize| {
-        let shards = process.table.shards.iter();
+        // Only these few shards have entries.
+        let numbers =
+            BTreeSet::from_iter(world.users.iter().map(|user| shard_of(UserHash(user.hash))));
+        let shards = numbers.iter().map(|&number| &process.table.shards[number]);
         let counts = shards.filter_map(|shard| shard.users_per_backend().get(slot));
         counts.copied().map(u64::from).sum()
     };
@@ -254,6 +388,8 @@ fn view(process: &Process) -> View {
     let backends = slots.filter_map(|(slot, listed)| {
         let listed = listed.as_ref()?;
         let shown = listed.shown;
+        let has_sessions = world.sessions_at(n, listed.id).next().is_some()
+            || world.bug == Some(Bug::SessionsAssumed);
         let backend = Backend {
             tag: process.ring.backends().tag_name(shown.tag).to_vec(),
             weight: shown.weight,
@@ -261,7 +397,7 @@ fn view(process: &Process) -> View {
             is_drained: ring.drained.contains(&listed.id),
             changed: shown.last_updown_change,
             users: if shown.down { users_at(slot) } else { 0 },
-            sessions: BTreeSet::new(),
+            sessions: has_sessions.then_some("imap").into_iter().collect(),
             role: shown.role,
             is_missing_from_dns: false,
             is_dormant: shown.is_dormant,

@@ -119,3 +119,22 @@ found! {
     no_wakes: NoWakes 650,
     no_sweep: NoSweep 17,
 }
+
+/// Each bug of health, with the seed that is tried first.
+#[test]
+fn bugs_of_health_break_the_recovery() {
+    for (bug, first) in [
+        (Bug::HoldDropped, 0),
+        (Bug::SessionsAssumed, 0),
+        (Bug::PassesDiscarded, 0),
+        (Bug::TieBlocksFlush, 0),
+    ] {
+        let found = (first..).take(SEEDS).find(|&seed| {
+            let violation = |bug| crate::failover::run(seed, bug, false).violation;
+            violation(Some(bug)).is_some_and(|found| found.name == "R1 recovery")
+                && violation(None).is_none()
+        });
+        println!("{bug:?}: {found:?}");
+        assert!(found.is_some(), "{bug:?} is not found within {SEEDS} seeds");
+    }
+}

@@ -79,6 +79,7 @@ impl World {
         }
         let up: Vec<usize> = (0..self.nodes.len())
             .filter(|&n| self.nodes[n].process.is_some() && self.nodes[n].paused_until <= self.now)
+            .filter(|&n| self.farm.witness != Some(n))
             .collect();
         if !up.is_empty() {
             let n = self.rng.pick(&up);
@@ -91,7 +92,10 @@ impl World {
     }
 
     pub fn open_session(&mut self, n: usize, user: usize, backend: BackendId) {
-        if self.is_suspended(n, user) || !self.reaches_pod(n, user, backend) {
+        if self.is_suspended(n, user)
+            || !self.reaches_pod(n, user, backend)
+            || !self.farm.accepts_login(n, backend)
+        {
             return;
         }
         self.check_promise(user, backend);

@@ -109,7 +109,7 @@ impl World {
         }
     }
 
-    fn fail_back(&mut self, n: usize) {
+    pub fn fail_back(&mut self, n: usize) {
         self.pair.last_failback = Some(self.now);
         self.ask(n, &Request::Failback(tag_name(PAIR).into()));
     }

@@ -1,0 +1,95 @@
+//! The backends as they really are: their services, the network to them, and their power switches.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use homing_wire::identity::BackendId;
+
+use crate::world::World;
+
+/// What is wrong with a backend itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Defect {
+    /// All ports refuse connections.
+    Stopped,
+    /// The kernel accepts connections, and no process responds.
+    Frozen,
+    /// The port of this protocol refuses connections.
+    ServiceStopped(&'static str),
+    /// IMAP greets no new client. With sessions the backend is full, and without any its login service is dead.
+    NoGreeting,
+}
+
+/// What becomes of a new connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Response {
+    Greeting,
+    Refused,
+    /// The connection is accepted, and no greeting comes.
+    Silence,
+    /// No packet comes back.
+    Unreachable,
+}
+
+/// By default every backend works for every proxy.
+#[derive(Debug, Default)]
+pub struct Farm {
+    pub defects: BTreeMap<BackendId, Defect>,
+    /// The paths from a proxy to a backend on which packets vanish, with the sessions that probes have ended there.
+    pub cut: BTreeMap<(usize, BackendId), usize>,
+    /// The backends whose fence command fails.
+    pub unfenceable: BTreeSet<BackendId>,
+    /// The backends for which the fence command has succeeded, or was overruled, since they last came up.
+    pub fenced: BTreeSet<BackendId>,
+    /// The proxies that have had a reason to vote against a backend since the tier was last at rest.
+    pub accusers: BTreeMap<BackendId, BTreeSet<usize>>,
+    /// The proxy that gets no clients.
+    pub witness: Option<usize>,
+}
+
+impl Farm {
+    pub fn response(&self, n: usize, backend: BackendId, protocol: &str) -> Response {
+        match self.defects.get(&backend) {
+            _ if self.cut.contains_key(&(n, backend)) => Response::Unreachable,
+            Some(Defect::Stopped) => Response::Refused,
+            Some(Defect::ServiceStopped(stopped)) if *stopped == protocol => Response::Refused,
+            Some(Defect::Frozen) => Response::Silence,
+            Some(Defect::NoGreeting) if protocol == "imap" => Response::Silence,
+            _ => Response::Greeting,
+        }
+    }
+
+    /// All simulated sessions are IMAP.
+    pub fn accepts_login(&self, n: usize, backend: BackendId) -> bool {
+        self.response(n, backend, "imap") == Response::Greeting
+    }
+
+    pub fn repair(&mut self, backend: BackendId) {
+        self.defects.remove(&backend);
+        self.cut.retain(|(_, other), _| *other != backend);
+    }
+}
+
+impl World {
+    /// The numbers of a proxy's sessions at a backend.
+    pub fn sessions_at(&self, n: usize, backend: BackendId) -> impl Iterator<Item = u64> {
+        let sessions = self.sessions.iter();
+        sessions
+            .filter(move |(_, session)| session.at.node == n && session.backend == backend)
+            .map(|(id, _)| *id)
+    }
+
+    /// The backend's processes die.
+    pub fn end_sessions_at(&mut self, backend: BackendId) {
+        self.sessions
+            .retain(|_, session| session.backend != backend);
+    }
+
+    /// The proxies that have a process.
+    pub fn running_proxies(&self) -> impl Iterator<Item = usize> {
+        (0..self.options.proxies).filter(|&n| self.nodes[n].process.is_some())
+    }
+
+    pub fn majority(&self) -> usize {
+        self.options.proxies / 2 + 1
+    }
+}
