@@ -24,6 +24,7 @@ mod heal;
 mod health_operator;
 mod health_threads;
 mod homes;
+mod joining;
 mod mail_threads;
 mod museum;
 mod named_ring;

@@ -542,8 +542,8 @@ fn names_fit(id: BackendId, tag: &[u8], name: Option<&str>) -> Result<(), Backen
 mod merge;
 mod stamps;
 
-pub(crate) use merge::SURE;
 pub use merge::{Announcer, HostLine, Merged};
+pub(crate) use merge::{MAX_REJECTIONS, SURE};
 pub use stamps::{GONE_SECS, MAX_GONE, NewerSide};
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ const MAX_NAME: usize = 255;
 
 /// Most lines about one backend that count as slow repairs before the ring is synced again. Between clocks that are far
 /// apart a stamp loses seconds, so a crossing command may look like a repair. Its proxy would repeat it for ever.
-const MAX_REJECTIONS: u8 = 8;
+pub(crate) const MAX_REJECTIONS: u8 = 8;
 
 /// A HOST line, in a block of backends or with an origin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

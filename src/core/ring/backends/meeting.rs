@@ -3,14 +3,15 @@
 //! A proxy of a complete ring knows better than one that joins. Where neither does, as after a power cut, each brings
 //! what it remembers, and the later command counts.
 
+use super::joining::{has_followed, is_in_a_ring};
 use super::{BackendLines, Fate, announce_gone, contradict, pass_on};
 use crate::Wall;
-use crate::backends::{HostLine, SURE};
+use crate::backends::{Announcer, HostLine, Merged, SURE};
 use crate::ring::driver::ConnId;
 use crate::ring::mesh::{Mesh, PeerConnection};
 use crate::ring::tier::TierState;
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Host, RingLevel};
+use homing_wire::ring::{Command, Host, RingLevel};
 
 impl BackendLines {
     /// Handles a received HOST-HAND-START line. Returns whether the peer's backends replace ours.
@@ -43,11 +44,25 @@ impl BackendLines {
         let merged = match exchange.and_then(|exchange| exchange.unnamed_backends.as_mut()) {
             Some(unnamed) => {
                 unnamed.remove(&host.id);
+                if has_followed(host.id, &tier.mesh) {
+                    return;
+                }
                 self.merge(&line, SURE, tier)
             }
             None => self.merge_by(&line, 0, compares_stamps(id, &tier.mesh), tier),
         };
-        pass_on(merged, host.id, None, tier.mesh.member_at(id), tier);
+        let sender = tier.mesh.member_at(id);
+        match merged {
+            // A ring learns nothing from this, and may have had a later command when the line arrives.
+            Some(Merged::Changed { announcer, .. }) if !tier.is_handshaked() => {
+                let except = sender.filter(|_| announcer == Announcer::Origin);
+                tier.announce_backend_to(host.id, None, |peer| {
+                    peer.is_other_than(except) && !is_in_a_ring(peer)
+                });
+                tier.sync_ring();
+            }
+            merged => pass_on(merged, host.id, None, sender, tier),
+        }
     }
 
     /// Handles a received HOST-HAND-END line. Returns whether the peer's backends have replaced ours.
@@ -56,7 +71,9 @@ impl BackendLines {
         let has_replaced = unnamed.is_some();
         // The users of the other backends stay: news of them may have come before this block, and only once.
         for backend in unnamed.into_iter().flatten() {
-            self.forget(backend, Fate::Removed, tier);
+            if !has_followed(backend, &tier.mesh) {
+                self.forget(backend, Fate::Removed, tier);
+            }
         }
         has_replaced
     }
@@ -70,13 +87,18 @@ impl BackendLines {
         when: Wall,
         tier: &mut TierState,
     ) {
-        let when = when.min(tier.now().wall);
+        // Commands in a row have stamps that are ahead of the clock, which a proxy takes only from the ring that it joins.
+        let when = if self.only_follows(tier) {
+            when
+        } else {
+            when.min(tier.now().wall)
+        };
         let Some(ordered) = tier
             .backends()
             .find(backend_id)
             .map(|backend| backend.ordered)
         else {
-            return tier.note_removal(backend_id, when);
+            return learn_of_removal(backend_id, when, tier);
         };
         let is_ignored = tier
             .mesh
@@ -99,6 +121,18 @@ impl BackendLines {
         tier.note_removal(backend_id, when);
         announce_gone(backend_id, when, sender, tier);
         tier.sync_ring();
+    }
+}
+
+/// Remembers the removal of a backend that is not in the list. Proxies that join together with this one get no block
+/// from the ring, so they are told.
+fn learn_of_removal(backend: BackendId, when: Wall, tier: &mut TierState) {
+    let before = tier.backends().gone_since(backend);
+    tier.note_removal(backend, when);
+    if !tier.is_handshaked() && tier.backends().gone_since(backend) != before {
+        let when = when.0;
+        let line = Command::BackendGone { backend, when };
+        tier.mesh.multicast(&line, PeerConnection::is_joining);
     }
 }
 

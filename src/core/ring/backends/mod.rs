@@ -3,6 +3,7 @@
 //! | module | what it is about |
 //! |---|---|
 //! | `meeting` | the backends in a handshake, and whose count |
+//! | `joining` | commands that are given while a proxy joins |
 //! | `recall`, `saved` | backends and users of before a restart; what is kept of them |
 //! | `commands` | operators' changes of one backend |
 
@@ -16,6 +17,7 @@ use homing_wire::identity::BackendId;
 use homing_wire::ring::{Broadcast, Command, Host, MemberId, Origin, RingLevel};
 
 pub(crate) mod commands;
+pub(crate) mod joining;
 mod meeting;
 mod recall;
 mod saved;
@@ -89,13 +91,39 @@ impl BackendLines {
         let agreed = issuer.map_or(0, |member| member.agreed);
         let line = HostLine::from(host);
         let sender = tier.mesh.member_at(id);
+        if joining::skips(id, host.id, origin, &mut tier.mesh) {
+            return;
+        }
+        if joining::rejects(id, &line, origin, tier) {
+            return contradict(host.id, tier);
+        }
         let is_later = tier.backends().later(&line) == NewerSide::Theirs;
-        match self.merge(&line, agreed, tier) {
+        let merged = self.merge(&line, agreed, tier);
+        if matches!(merged, Some(Merged::Unchanged | Merged::Changed { .. })) {
+            joining::note_command(id, host.id, origin, &mut tier.mesh);
+        }
+        match merged {
             // A command that changes nothing goes round too. Else the issuer's left would get only the copy that travels
             // against the SYNCs, and that may arrive behind the next command, and undo it.
             Some(Merged::Unchanged) if is_later => tier.announce_backend(host.id, origin, sender),
             merged => pass_on(merged, host.id, origin, sender, tier),
         }
+    }
+
+    /// Handles a received HOST-REMOVE line.
+    pub fn removal_received(
+        &mut self,
+        id: ConnId,
+        backend: BackendId,
+        origin: Option<Origin>,
+        tier: &mut TierState,
+    ) {
+        if joining::skips(id, backend, origin, &mut tier.mesh) {
+            return;
+        }
+        joining::note_command(id, backend, origin, &mut tier.mesh);
+        let sender = tier.mesh.member_at(id);
+        self.drop_backend(backend, Fate::Removed, origin, sender, tier);
     }
 
     /// Forgets the users of a backend and perhaps the backend itself, and tells the others. Without an origin the command
@@ -223,6 +251,7 @@ impl BackendLines {
         let weight = match tier.backends().later(line) {
             NewerSide::Ours if by_stamps => return Some(Merged::Older),
             NewerSide::Theirs if by_stamps => SURE,
+            NewerSide::Theirs | NewerSide::Neither if self.only_follows(tier) => SURE,
             _ => agreed,
         };
         let merged = match tier.merge_backend(line, weight) {
@@ -240,6 +269,12 @@ impl BackendLines {
             self.retire(slot, tier);
         }
         Some(merged)
+    }
+
+    /// Whether this proxy has taken over the list of a ring, and still joins. It has made no change that a line could
+    /// cross.
+    fn only_follows(&self, tier: &TierState) -> bool {
+        !tier.is_handshaked() && self.recall == Recall::Never
     }
 
     /// A line was followed. Notes when its command was given.

@@ -3,7 +3,7 @@
 use crate::backends::HostLine;
 use crate::members::Seen;
 use crate::ring::Ring;
-use crate::ring::backends::Fate;
+use crate::ring::backends::{Fate, joining};
 use crate::ring::commands::{QuietLine, audit};
 use crate::ring::driver::{ConnId, Kick, Table};
 use crate::ring::mesh::PeerVersion;
@@ -221,6 +221,11 @@ impl Ring {
         {
             seen = Seen::New;
         }
+        if seen == Seen::Duplicate
+            && joining::take_awaited(id, received.origin, &mut self.tier.mesh)
+        {
+            seen = Seen::New;
+        }
         if seen == Seen::Duplicate && !received.is_read_when_duplicate() {
             self.tier.mesh.charge(IDLE_LINE);
             return Ok(());
@@ -267,9 +272,9 @@ impl Ring {
                     .host_received(id, &host, known_origin, tier);
             }
             &Broadcast::HostRemove(backend) => {
-                self.backend_lines
-                    .drop_backend(backend, Fate::Removed, known_origin, sender, tier);
-                return;
+                return self
+                    .backend_lines
+                    .removal_received(id, backend, known_origin, tier);
             }
             &Broadcast::HostFlush(backend) => {
                 self.backend_lines

@@ -92,6 +92,17 @@ impl Mesh {
         exchange.unnamed_backends.take()
     }
 
+    /// A SYNC of this member has had our hosts hash. If it is a neighbour that was joining, it has caught up.
+    pub fn note_agreement(&mut self, who: MemberId) {
+        for id in [self.left, self.right].into_iter().flatten() {
+            if let Some(peer) = self.connections.get_mut(id)
+                && peer.member() == Some(who)
+            {
+                peer.exchange_mut().has_agreed = true;
+            }
+        }
+    }
+
     /// While this proxy joins: the peer that has sent us its backends, and that may be asked for users.
     pub fn informant(&self) -> Option<ConnId> {
         if self.standing.is_handshaked() {

@@ -11,7 +11,7 @@ use crate::pairs::Standbys;
 use crate::records::Records;
 use crate::ring::drains::Drains;
 use crate::ring::driver::ConnId;
-use crate::ring::mesh::Mesh;
+use crate::ring::mesh::{Mesh, PeerConnection};
 use crate::{BackendSlot, Wall};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{Broadcast, Command, Drain, Host, MemberId, Origin, Stamps};
@@ -145,11 +145,22 @@ impl TierState {
         origin: Option<Origin>,
         except: Option<MemberId>,
     ) {
+        self.announce_backend_to(id, origin, |peer| peer.is_other_than(except));
+    }
+
+    /// As [`TierState::announce_backend`], to the wanted peers.
+    pub fn announce_backend_to(
+        &mut self,
+        id: BackendId,
+        origin: Option<Origin>,
+        wanted: impl Fn(&PeerConnection) -> bool,
+    ) {
         let origin = origin.unwrap_or_else(|| self.mesh.own_origin());
         let backends = self.builder.backends();
         if let Some(backend) = backends.find(id) {
             let line = Command::Broadcast(origin, Broadcast::Host(host_line(backends, backend)));
-            self.mesh.broadcast(&line, except);
+            self.mesh.write_news();
+            self.mesh.multicast(&line, wanted);
         }
     }
 
@@ -158,6 +169,9 @@ impl TierState {
         let mesh = &mut self.mesh;
         let backends = self.builder.backends();
         let is_complete = mesh.speaks_for_a_ring(id);
+        if let Some(exchange) = mesh.exchange_mut(id) {
+            exchange.has_offered_as_joiner = !is_complete;
+        }
         mesh.send_ahead(id, &Command::HostHandStart(is_complete));
         for backend in backends.iter() {
             mesh.send_ahead(id, &Command::HandHost(host_line(backends, backend)));

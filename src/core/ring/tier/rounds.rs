@@ -346,6 +346,7 @@ impl Rounds {
             SyncVerdict::Forward => {
                 if sync.hosts_hash == hosts_hash {
                     member.agreed = backends.changes();
+                    mesh.note_agreement(sync.proxy);
                 }
                 let onward = Sync {
                     minor: sync.minor.min(MINOR),

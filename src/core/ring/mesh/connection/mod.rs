@@ -7,7 +7,7 @@
 //! | `timeouts` | when it is pinged, probed or given up |
 //! | `segments` | its end of a tunnel |
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -61,6 +61,16 @@ pub(crate) struct Exchange {
     pub unnamed_backends: Option<BTreeSet<BackendId>>,
     /// The peer's backends have replaced ours.
     pub has_replaced_backends: bool,
+    /// This proxy was in no complete ring when it sent its backends.
+    pub has_offered_as_joiner: bool,
+    /// The commands that the peer has sent while this proxy was joining: for each backend, each issuer's last number.
+    pub commands: BTreeMap<BackendId, BTreeMap<MemberId, u32>>,
+    /// The issuers and numbers of commands that count only when this peer sends them.
+    pub awaited_commands: BTreeSet<(MemberId, u32)>,
+    /// A SYNC of the peer has had our hosts hash.
+    pub has_agreed: bool,
+    /// How many outdated lines about each backend were rejected while one side was joining.
+    pub rejections: BTreeMap<BackendId, u8>,
     /// The peer has been sent our backends, so that users follow.
     pub has_our_backends: bool,
     /// The next shard whose users the peer is sent. `None`: all were, or none are.
