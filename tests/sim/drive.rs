@@ -230,6 +230,7 @@ impl World {
         let mut time = self.rng.below(self.options.kick_time + 1);
         if self.options.late_kicks > 0 && self.more.percent(self.options.late_kicks) {
             time = self.more.below(45 * SECOND);
+            self.late_kicks_end = self.late_kicks_end.max(self.now + time);
             if let (Kick::Moved(key), Some(process)) = (&kick, self.nodes[n].process.as_mut()) {
                 process.table.ending.insert(serial, key.hash);
             }

@@ -209,6 +209,16 @@ fn the_promise_holds_in_seeds_with_rare_races() {
     }
 }
 
+/// A removed proxy returns, and its users are kicked. One kick outlasts the usual time between two commands.
+#[test]
+fn commands_go_on_as_soon_as_a_late_kick_is_over() {
+    let outcome = finish(638, World::fenced(638, None, false), |world| {
+        world.run_until(world.options.run + 60 * SECOND);
+        assert!(world.to_command.is_empty());
+    });
+    assert_eq!(outcome.violation, None);
+}
+
 #[test]
 fn a_proxy_that_outlives_its_lease_is_found() {
     let broken = |seed| run(seed, Some(Bug::LeaseOutlived), false).violation;

@@ -53,8 +53,10 @@ const HANDSHAKE: u64 = 40 * SECOND;
 const DIAL: u64 = 5 * SECOND;
 /// S3: from one command to the next. A command waits up to 30 s for a synced ring.
 const COMMAND_TAKEN: u64 = 35 * SECOND;
-/// The limit with fencing or slow connections. On the latter three weights are three rounds, of up to 25 s each.
+/// The limit with slow connections, on which three weights are three rounds, of up to 25 s each.
 const COMMAND_TAKEN_SLOWLY: u64 = 90 * SECOND;
+/// With fencing a ring is not synced after a change of backends until its kicks are over, and a roll call has shown that.
+const ROLL_CALL_AFTER_KICK: u64 = 3 * SECOND;
 /// When, after the orders, a proxy of a strict ring starts again with the backends of its settings, and
 /// when that must have changed nothing.
 const LEAVES: u64 = 46 * SECOND;
@@ -177,11 +179,13 @@ impl World {
                 self.command_given_at = self.now;
             }
             self.give_next_command();
-            let most = match self.has_slow_connections() || self.options.fencing {
-                true => COMMAND_TAKEN_SLOWLY,
-                false => COMMAND_TAKEN,
+            let most = if self.has_slow_connections() {
+                COMMAND_TAKEN_SLOWLY
+            } else {
+                COMMAND_TAKEN
             };
-            if self.now > self.command_given_at + most {
+            let awaits_kick = self.now < self.late_kicks_end + ROLL_CALL_AFTER_KICK;
+            if self.now > self.command_given_at + most && !awaits_kick {
                 let text = self.disagreement().unwrap_or_default();
                 self.fail(
                     "S3 orders",

@@ -188,6 +188,8 @@ pub struct World {
     /// The last one that failed.
     pub refused: Option<Ticket>,
     pub last_answer: Option<Answer>,
+    /// When the last of the kicks ends that [`Options::late_kicks`] has delayed.
+    pub late_kicks_end: u64,
     /// The ring was disturbed until then, as far as is known now.
     pub disturbed: u64,
     /// When a connection was last too narrow for the ring's news.
@@ -267,6 +269,7 @@ impl World {
             next_ticket: 0,
             refused: None,
             last_answer: None,
+            late_kicks_end: 0,
             disturbed: 0,
             clogged: None,
             torn: None,
