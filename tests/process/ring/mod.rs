@@ -6,4 +6,5 @@ pub mod leave;
 pub mod peer;
 pub mod placement;
 pub mod queries;
+pub mod removal;
 pub mod standstill;

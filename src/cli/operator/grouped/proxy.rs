@@ -27,8 +27,8 @@ pub(crate) enum ProxyCommand {
     CanStop(CanStopArgs),
     /// Add a proxy to the ring.
     Add(ProxyArgs),
-    /// Remove a proxy from the ring.
-    Remove(ProxyArgs),
+    /// Remove a proxy from the ring. Without fencing it must be drained or stopped.
+    Remove(ProxyRemoveArgs),
     /// Show the certificates of all proxies; or, with DIR, create or renew those of the ring.
     Certificates(ProxyCertificatesArgs),
 }
@@ -45,6 +45,15 @@ pub(crate) struct ProxyDrainArgs {
     /// Return only when the last client has gone.
     #[arg(long)]
     wait: bool,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct ProxyRemoveArgs {
+    #[command(flatten)]
+    proxy: ProxyArgs,
+    /// Remove it although it would go on serving clients alone.
+    #[arg(long)]
+    force: bool,
 }
 
 #[derive(Args, Debug)]
@@ -86,7 +95,8 @@ impl ProxyCommand {
                 maintenance::can_stop(&args.common, args.proxy.as_deref())
             }
             ProxyCommand::Add(args) => members::change(&args, true),
-            ProxyCommand::Remove(args) => members::change(&args, false),
+            ProxyCommand::Remove(args) if args.force => members::change(&args.proxy, false),
+            ProxyCommand::Remove(args) => members::remove_if_idle(&args.proxy),
             ProxyCommand::Certificates(args) => match args.dir {
                 Some(dir) => certificates::run(&dir, &args.addresses, args.days),
                 None => proxies::certificates(&args.options),

@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 
+use super::removal;
 use crate::operator::backends::changes::UNSYNCED;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table, cell, time};
@@ -88,8 +89,7 @@ fn table(peers: &[Peer]) -> Table {
         ])
 }
 
-/// Adds a proxy, or removes it.
-pub(crate) fn change(args: &ProxyArgs, add: bool) -> Done {
+fn request(args: &ProxyArgs, add: bool) -> Result<ChangeProxy, Failure> {
     let wrong = |what: &dyn Display| Failure::usage(format!("'{}': {what}", args.ip));
     let mut port = args.port;
     let proxy = if NamedMember::is_meant_by(&args.ip) {
@@ -107,11 +107,24 @@ pub(crate) fn change(args: &ProxyArgs, add: bool) -> Done {
             })?;
         ProxyAddress::Ip(ip)
     };
-    let changed = connect(&args.common)?.run(&ChangeProxy {
+    Ok(ChangeProxy {
         proxy,
         port,
         is_new: add,
-    })?;
+    })
+}
+
+/// Removes a proxy, unless it would go on serving alone.
+pub(crate) fn remove_if_idle(args: &ProxyArgs) -> Done {
+    let request = request(args, false)?;
+    removal::check(&mut connect(&args.common)?, &request)?;
+    change(args, false)
+}
+
+/// Adds a proxy, or removes it.
+pub(crate) fn change(args: &ProxyArgs, add: bool) -> Done {
+    let request = request(args, add)?;
+    let changed = connect(&args.common)?.run(&request)?;
     if args.common.json {
         output::json(&changed)?;
     }
