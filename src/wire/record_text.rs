@@ -10,6 +10,7 @@ use crate::ip_text::parse_lenient;
 
 const BY: &str = "; by ";
 const MIGRATION: &str = "migration from ";
+const OF_OPERATOR: &str = "operator: ";
 const WAS_BEHIND: &str = "although it was behind";
 const ALL_DOWN: &str = "all others were down";
 const PROMOTED: &str = "the standby is promoted";
@@ -29,9 +30,30 @@ pub fn split_operator(text: &str) -> (&str, &str) {
     text.rsplit_once(BY).unwrap_or((text, ""))
 }
 
-/// Whether a reason is the [`MigrationNote`] of a migration that has not failed, even a truncated one.
+/// Whether a reason is the [`MigrationNote`] of a migration that has not failed.
 pub fn is_migration(reason: &str) -> bool {
-    reason.starts_with(MIGRATION)
+    MigrationNote::parse(reason).is_some_and(|note| !note.has_failed)
+}
+
+/// Whether a reason is one that Homing gives for a suspension of its own.
+pub fn is_own_reason(reason: &str) -> bool {
+    reason == CHANGE_OF_HOME || MigrationNote::parse(reason).is_some()
+}
+
+/// An operator's reason for a suspension, as it is stored. One that any release would take for Homing's own gets a
+/// prefix: releases up to 1.1.0 know a migration by its first two words. A second call changes nothing.
+pub fn operators_reason(typed: &str) -> String {
+    let reason = typed.replace(char::is_control, " ");
+    let words = reason.trim_start();
+    if words.starts_with(MIGRATION) || is_own_reason(words) || is_own_reason(words.trim_end()) {
+        return format!("{OF_OPERATOR}{reason}");
+    }
+    reason
+}
+
+/// A stored reason without the prefix of [`operators_reason`].
+pub fn typed_reason(stored: &str) -> &str {
+    stored.strip_prefix(OF_OPERATOR).unwrap_or(stored)
 }
 
 /// The reason that a migration gives for its suspension: `migration from old to new, process 812/815 on admin1`.
@@ -202,6 +224,7 @@ mod tests {
             "migration from old to new, process -1/0 on host",
         ] {
             assert_eq!(MigrationNote::parse(why), None, "{why}");
+            assert!(!is_migration(why), "{why}");
         }
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::suspensions::{ResumeUser, SuspendUser};
+use super::suspensions::{ResumeUser, suspend};
 use super::{Conversation, Operation};
 use crate::documents::lossy;
 use crate::home_records::{ChangeHomes, InitHomes, ListHomes, RecordedHome};
@@ -68,12 +68,7 @@ impl Operation for ChangeHome {
         // An operator's suspension stays.
         let why = reason.as_deref().unwrap_or(CHANGE_OF_HOME);
         if reason.is_none() {
-            let suspend = SuspendUser {
-                user: user.clone(),
-                why: why.to_owned(),
-                timeout: timeout.get(),
-            };
-            accepted!(suspend.run(proxy).await?);
+            accepted!(suspend(proxy, &user, why, timeout.get()).await?);
         }
         proxy.caveat(Some(format!("{user} stays suspended: repeat the command")));
         let in_use = |report: &HomesReport| report.unconfirmed(0, Some(why)).into_iter().next();

@@ -11,6 +11,7 @@ use crate::homes::{ChangeSuspension, HomesReport, RingHomes};
 use crate::http::{Arguments, Document, Problem};
 use crate::requests::ApiError;
 use crate::ring_report::{ANSWER_TIMEOUT, Unanswered};
+use homing_wire::record_text::operators_reason;
 
 /// The first pause between two questions to the ring: about the time of a write to disk.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
@@ -76,24 +77,13 @@ impl Operation for SuspendUser {
     type Reply = Result<SuspensionChanged, ApiError>;
 
     async fn run<C: Conversation>(&self, proxy: &mut C) -> Result<Self::Reply, C::Fault> {
-        let ring = accepted!(proxy.typed(RingHomes::default()).await?);
-        if let Some(obstacle) = ring.unsupported() {
-            return Ok(Err(ApiError::Refused(obstacle.to_string())));
-        }
         // As the ring stores it, since proxies confirm the reason.
-        let why = self.why.replace(char::is_control, " ");
+        let why = operators_reason(&self.why);
         let why = match why.trim() {
             "" => NO_REASON,
             why => why,
         };
-        change(
-            proxy,
-            &self.user,
-            Some(why),
-            self.timeout,
-            Some(ring.unanswered),
-        )
-        .await
+        suspend(proxy, &self.user, why, self.timeout).await
     }
 
     fn document(&self, changed: Self::Reply, _: &Arguments) -> Result<Document, Problem> {
@@ -130,6 +120,20 @@ impl ResumeUser {
             timeout: HTTP_TIMEOUT,
         })
     }
+}
+
+/// As [`SuspendUser`], with a reason that is stored as it is.
+pub(super) async fn suspend<C: Conversation>(
+    proxy: &mut C,
+    user: &str,
+    why: &str,
+    timeout: u32,
+) -> Result<Result<SuspensionChanged, ApiError>, C::Fault> {
+    let ring = accepted!(proxy.typed(RingHomes::default()).await?);
+    if let Some(obstacle) = ring.unsupported() {
+        return Ok(Err(ApiError::Refused(obstacle.to_string())));
+    }
+    change(proxy, user, Some(why), timeout, Some(ring.unanswered)).await
 }
 
 /// Makes the change, and waits for all proxies. `absent`: the proxies that have missed an earlier question, if any was

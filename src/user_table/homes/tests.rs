@@ -207,7 +207,7 @@ fn a_suspension_is_by_the_full_name_and_also_stops_a_tag_from_auth() {
 #[test]
 fn a_login_waits_through_the_suspension_of_a_migration_and_finds_the_recorded_home() {
     let (mut proxy, mut ann) = (Proxy::new(), search("ann", ""));
-    proxy.suspend(Some("migration from old to new"));
+    proxy.suspend(Some("migration from old to new, process 812 on admin1"));
     assert_eq!(proxy.poll(&mut ann), Pending);
     let records = proxy.builder.change_home_records();
     records.take(
@@ -225,7 +225,7 @@ fn a_login_waits_through_the_suspension_of_a_migration_and_finds_the_recorded_ho
 #[test]
 fn the_wait_for_a_migration_has_a_limit() {
     let (mut proxy, mut ann) = (Proxy::new(), search("ann", ""));
-    proxy.suspend(Some("migration from old to new"));
+    proxy.suspend(Some("migration from old to new, process 812 on admin1"));
     assert_eq!(proxy.poll(&mut ann), Pending);
     let snapshot = proxy.builder.snapshot(RingState::alone());
     let late = ann.poll(
@@ -234,7 +234,9 @@ fn the_wait_for_a_migration_has_a_limit() {
         Mono(1).after(super::MIGRATION_WAIT),
     );
     assert_eq!(late, Refused(HomeRefusal::Suspended));
-    proxy.suspend(Some("failed migration from old to new"));
+    proxy.suspend(Some(
+        "failed migration from old to new, process 812 on admin1",
+    ));
     assert_eq!(
         proxy.poll(&mut search("ann", "")),
         Refused(HomeRefusal::Suspended)

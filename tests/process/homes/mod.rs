@@ -6,4 +6,5 @@ pub mod map_safety;
 pub mod migration;
 pub mod pairs;
 pub mod socketmap;
+pub mod suspension_reasons;
 pub mod user_map;

@@ -9,7 +9,7 @@ use homing_core::records::{Record, RecordChange, RecordKind};
 use homing_core::ring::Request;
 use homing_core::snapshot::Snapshot;
 use homing_core::suspension::reason_and_operator;
-use homing_wire::record_text::with_operator;
+use homing_wire::record_text::{is_own_reason, operators_reason, typed_reason, with_operator};
 
 impl Handle<ListSuspensions> for Handlers<'_> {
     fn handle(&self, request: ListSuspensions) -> Handled<Suspensions> {
@@ -49,7 +49,8 @@ impl Handle<ChangeSuspension> for Handlers<'_> {
             .records
             .get(RecordKind::Suspension, user.as_bytes());
         let present = record.map_or("", |record| reason_and_operator(record).0);
-        if change.expected.is_some_and(|expected| expected != present) {
+        let differs = |expected: String| expected != present && stored(&expected) != present;
+        if change.expected.is_some_and(differs) {
             let text = format!("somebody else has changed the suspension of {user}");
             return Err(ApiError::Refused(text));
         }
@@ -61,9 +62,19 @@ impl Handle<ChangeSuspension> for Handlers<'_> {
         Ok(Outcome::Change(Request::Record(RecordChange {
             kind: RecordKind::Suspension,
             key: user.into_bytes(),
-            text: change.why.map(|why| with_operator(&why, self.operator)),
+            text: change
+                .why
+                .map(|why| with_operator(&stored(&why), self.operator)),
         })))
     }
+}
+
+/// The stored form of a reason. Migrations and changes of homes take their steps by the same request as operators.
+fn stored(why: &str) -> String {
+    if is_own_reason(why) {
+        return why.to_owned();
+    }
+    operators_reason(why)
 }
 
 /// Rejects a name that is not one mailbox.
@@ -82,9 +93,9 @@ pub(super) fn check_name(user: &str) -> Result<(), ApiError> {
 fn check_form(change: &ChangeSuspension) -> Result<(), ApiError> {
     check_name(&change.user)?;
     match &change.why {
-        Some(why) if !(1..=MAX_WHY).contains(&why.len()) => Err(ApiError::Invalid(format!(
-            "the reason must have 1 to {MAX_WHY} bytes"
-        ))),
+        Some(why) if why.is_empty() || typed_reason(why).len() > MAX_WHY => Err(ApiError::Invalid(
+            format!("the reason must have 1 to {MAX_WHY} bytes"),
+        )),
         _ => Ok(()),
     }
 }

@@ -14,6 +14,7 @@ use crate::operator::{Done, connect};
 use homing_api::homes::{ListSuspensions, Suspension};
 use homing_api::operator::suspensions::{ResumeUser, SuspendUser, SuspensionChanged};
 use homing_api::requests::ApiError;
+use homing_wire::record_text::operators_reason;
 
 /// How many seconds the end of a suspension may take to reach all disks.
 const RESUME_TIMEOUT: u32 = 10;
@@ -67,7 +68,8 @@ pub(crate) fn suspend(args: &SuspendArgs) -> Done {
     };
     let changed = client.run(&SuspendUser {
         user: user.clone(),
-        why: args.why.clone().unwrap_or_default(),
+        // An older daemon stores what it gets.
+        why: operators_reason(args.why.as_deref().unwrap_or_default()),
         timeout: args.timeout.get(),
     })?;
     let changed = changed.map_err(refusal)?;
