@@ -144,7 +144,12 @@ impl DaemonHandles {
             waiting: self.mail.waiting_logins.all(),
             state_fault: self.state_disk.fault(),
             spellings: self.mail.spellings(now.mono),
-            homes: HomesFacts::of(&snapshot, self.user_map.outage(), now.wall),
+            homes: HomesFacts::of(
+                &snapshot,
+                self.user_map.outage(),
+                self.user_table.homes.renamed(&snapshot),
+                now.wall,
+            ),
         };
         let availability = judge(&facts);
         (facts, availability)

@@ -10,6 +10,8 @@ use super::audit::{Finding, audit};
 use super::capacity;
 use super::operator::{LoginArgs, check_logins, trust_remarks};
 use super::print::counted;
+use homing_cluster::user_map::renamed_mailboxes;
+use homing_core::renamed::FormerRecord;
 use homing_core::user_hash::Template;
 use homing_daemon::preflight::Exit;
 use homing_daemon::start::direct::AS_ROOT;
@@ -117,6 +119,10 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
     }
     check_user_map(&settings, who.as_ref(), &mut found);
     let would_start = found.iter().all(|fault| fault.ends.is_none());
+    // A start does not wait for a second reading of all records.
+    if would_start && !args.can_start {
+        warn_of_renamed(&settings, warn);
+    }
     for fault in found {
         match fault.ends {
             None if args.can_start => warn(&fault.sentence),
@@ -206,6 +212,23 @@ fn check_user_map(settings: &Config, who: Option<&Account>, found: &mut Vec<Faul
         match faults::user_map(settings, who) {
             Ok(note) => note.iter().for_each(|it| println!("note: {it}")),
             Err(fault) => found.push(fault),
+        }
+    }
+}
+
+/// Names each mailbox whose record these rules for names do not find. A suspension is meant to stay, and needs no fix.
+fn warn_of_renamed(settings: &Config, warn: impl Fn(&str)) {
+    let all = match renamed_mailboxes(settings) {
+        Ok(all) => all,
+        Err(error) => return warn(&format!("renamed mailboxes are not looked for: {error}")),
+    };
+    for renamed in all {
+        warn(&format!(
+            "{renamed}, and fails temporarily with these rules for names"
+        ));
+        match renamed.record {
+            FormerRecord::Suspension => println!("  to lift it: {}", renamed.command()),
+            FormerRecord::Home(_) => println!("  fix: {}", renamed.command()),
         }
     }
 }

@@ -2,19 +2,16 @@
 
 use std::path::Path;
 
+use homing_wire::words::{shell_quoted, shell_word};
+
 /// The path as one word in quotes.
 pub(crate) fn quoted(path: &Path) -> String {
-    format!("'{}'", path.to_string_lossy().replace('\'', r"'\''"))
+    shell_quoted(&path.to_string_lossy())
 }
 
 /// As [`quoted`], but without quotes where a shell needs none.
 pub(crate) fn word(path: &Path) -> String {
-    let is_plain = |character: char| character.is_alphanumeric() || "/._-+@:".contains(character);
-    let text = path.to_string_lossy();
-    match text.chars().all(is_plain) {
-        true => text.into_owned(),
-        false => quoted(path),
-    }
+    shell_word(&path.to_string_lossy())
 }
 
 #[test]

@@ -29,6 +29,7 @@
 //! | [`bans`] | which networks are banned |
 //! | [`suspension`] | the reason of a suspension, and who has given it |
 //! | [`home_records`] | the homes that Homing has changed |
+//! | [`renamed`] | mailboxes whose record is under a former name |
 //! | [`appended_file`] | the files to which changes of records are appended |
 //! | [`homes`] | what the ring knows of the user maps of its proxies |
 //! | [`registry`] | which of this proxy's sessions may begin, which must end, and when a user is quiet |
@@ -75,6 +76,7 @@ pub mod parking;
 pub mod promotion;
 pub mod records;
 pub mod registry;
+pub mod renamed;
 pub mod ring;
 pub mod sessions;
 pub mod snapshot;

@@ -7,7 +7,7 @@ use homing_core::user_hash::cut_master_user;
 use homing_core::{DelayReason, Mono, TagId, UserKey};
 use homing_mail::penalty::Penalties;
 use homing_os::clock::nanos;
-use homing_user_table::homes::{HomeRefusal, HomeSearch, HomeStatus, MIGRATION_WAIT, suspension};
+use homing_user_table::homes::{HomeRefusal, HomeSearch, HomeStatus, MIGRATION_WAIT};
 use homing_wire::auth::{Found, Reply, parse_reply};
 use homing_wire::home::{HomeFailure, HomeFault};
 
@@ -102,7 +102,8 @@ impl Context {
     ) -> bool {
         let name = found.name().filter(|_| found.proxy || found.proxy_maybe);
         let mailbox = name.map(|it| cut_master_user(it, self.snapshot.master_user_separator));
-        if mailbox.is_none_or(|it| suspension(it, &self.snapshot).is_none()) {
+        let homes = &self.user_table.homes;
+        if mailbox.is_none_or(|mailbox| homes.suspension(mailbox, &self.snapshot).is_none()) {
             return false;
         }
         let about = LogAbout::of(line, conn.socket(), &conn.requests, asked);

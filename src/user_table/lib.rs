@@ -125,6 +125,7 @@ impl UserTable {
         if !Arc::ptr_eq(&self.snapshot.load().backends, &snapshot.backends) {
             learn_names(&snapshot);
         }
+        self.homes.follow_records(&snapshot);
         self.snapshot.store(Arc::clone(&snapshot));
         self.homes.published(&snapshot);
         self.generation.store(generation, Ordering::Release);

@@ -22,6 +22,20 @@ pub fn first_few(items: &[impl Display], separator: &str) -> String {
     parts.join(separator)
 }
 
+/// A text as one word of a shell command, in quotes.
+pub fn shell_quoted(text: &str) -> String {
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+/// As [`shell_quoted`], but without quotes where a shell needs none.
+pub fn shell_word(text: &str) -> String {
+    let is_plain = |character: char| character.is_alphanumeric() || "/._-+@:".contains(character);
+    if text.chars().all(is_plain) {
+        return text.to_owned();
+    }
+    shell_quoted(text)
+}
+
 /// An age in one unit: `90 s`, `15 min`, `3 hours`.
 pub fn rough_duration(seconds: u64) -> String {
     match seconds {

@@ -113,10 +113,11 @@ impl PendingAnswer {
             let entry = self.daemon.user_table.peek(key, clock::wall(), snapshot);
             Some(Home::of(entry.as_ref(), key, snapshot))
         };
-        let map = self.daemon.user_table.homes.map();
+        let gate = &self.daemon.user_table.homes;
+        let map = gate.map();
         let recorded = map
-            .as_ref()
-            .and_then(|map| map.recorded_home(key, snapshot));
+            .as_deref()
+            .and_then(|map| gate.recorded_home(map, key, snapshot));
         let found = recorded.as_ref().unwrap_or(in_map);
         // A witness has no map, and keeps the records all the same.
         let record_key = map.map_or_else(|| home_key(key), |map| map.key(key));

@@ -13,7 +13,7 @@ use homing_mail::name::hashed;
 use homing_os::clock;
 use homing_settings::mail::serves_only_mail;
 use homing_settings::mail_auth::MailAuth;
-use homing_user_table::homes::{MapResult, suspension};
+use homing_user_table::homes::MapResult;
 use homing_wire::admin::{Command, LookupRow, Reply, User};
 use homing_wire::audit::LoggedCommand;
 use homing_wire::home::MapLine;
@@ -34,7 +34,7 @@ impl Setup {
         let (snapshot, config) = (user_table.snapshot(), user_table.config().load());
         let typed = cut_master_user(typed, snapshot.master_user_separator);
         let mailbox = hashed(names.as_ref(), typed).into_owned();
-        let record = suspension(&mailbox, &snapshot);
+        let record = user_table.homes.suspension(&mailbox, &snapshot);
         let known = UserTag {
             user: String::from_utf8_lossy(&mailbox).into_owned(),
             hash: snapshot.username_hash.hash(&mailbox, &mut Vec::new()).0,
@@ -81,7 +81,10 @@ impl AdminIo {
         let Some(map) = self.setup.daemon.user_table.homes.map() else {
             return admin.send(Message::Tag(ticket, Box::new((found, waiting))));
         };
-        let recorded = map.recorded_home(&mailbox, &self.setup.daemon.user_table.snapshot());
+        let user_table = &self.setup.daemon.user_table;
+        let recorded = user_table
+            .homes
+            .recorded_home(&*map, &mailbox, &user_table.snapshot());
         let source = match map.line(&mailbox) {
             _ if recorded.is_some() => TagSource::Record,
             Some(MapLine::Mailbox) => TagSource::MapMailbox,

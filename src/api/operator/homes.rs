@@ -164,7 +164,9 @@ fn repeated(records: &[RecordedHome], report: &HomesReport) -> Vec<String> {
         let mut homes = report.user(*index);
         report.maps_give(*index, &record.tag)
             && homes.all(|(_, home)| {
-                home.suspension.is_none() && home.record.as_ref() == Some(&record.tag)
+                home.suspension.is_none()
+                    && home.map_error.is_none()
+                    && home.record.as_ref() == Some(&record.tag)
             })
     };
     let repeated = records.iter().enumerate().filter(is_repeated);

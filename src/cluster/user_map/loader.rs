@@ -15,7 +15,6 @@ use homing_core::availability::MapOutage;
 use homing_core::homes::MissingRecords;
 use homing_core::records::RecordKind;
 use homing_mail::name::Rules;
-use homing_mail::shown;
 use homing_mail::user_map::{MapChanges, MovedUser, REQUIRE_RECORDS};
 use homing_os::threads::{self, Cpus};
 use homing_os::{clock, sandbox};
@@ -24,7 +23,6 @@ use homing_settings::Config;
 use homing_settings::user_map::{SocketmapServer, UserMapSource};
 use homing_user_table::UserTable;
 use homing_user_table::homes::UserMap;
-use homing_wire::home::GROUPS;
 use homing_wire::metrics::Exposition;
 use homing_wire::words::counted;
 
@@ -374,21 +372,6 @@ impl UserMapLoader {
         }
     }
 
-    /// Names the records that the rules for names of this map do not find, as after a new default domain.
-    fn log_unused_records(&self, map: &MapFile) {
-        let records = &self.user_table.snapshot().home_records;
-        let names = (0..GROUPS).flat_map(|group| records.of_group(group).map(|(name, _)| name));
-        let mut unused = names.filter(|name| records.get(&map.table.key(name)).is_none());
-        if let Some(first) = unused.next() {
-            tracing::error!(
-                "user_map: the rules for names have changed, so the map decides in place of {}, such as that of {}: \
-                 undo the change, or set these homes again by `homing user home`",
-                counted(unused.count() + 1, "home record"),
-                shown(first)
-            );
-        }
-    }
-
     /// Whether all proxies support the changes of homes from `old` to `new`.
     fn judge_support(
         &self,
@@ -469,15 +452,8 @@ impl PreparedMap {
         let end_sessions = move || {
             // The next map waits for this.
             let turn = turn;
-            match (&old, &map) {
-                (Some(LoadedMap::File(old, _)), Some(LoadedMap::File(new, _))) => {
-                    turn.0.log_changes(old, new);
-                    if old.table.rules() != new.table.rules() {
-                        turn.0.log_unused_records(new);
-                    }
-                }
-                (_, Some(LoadedMap::File(new, _))) => turn.0.log_unused_records(new),
-                _ => {}
+            if let (Some(LoadedMap::File(old, _)), Some(LoadedMap::File(new, _))) = (&old, &map) {
+                turn.0.log_changes(old, new);
             }
             let [old, new] = [old, map].map(|it| it.as_ref().map(LoadedMap::shared));
             turn.0.sessions.map_changed(old.as_deref(), new.as_deref());

@@ -5,6 +5,7 @@
 //! | `loader` | puts a map in force, or keeps the old one and says why |
 //! | `file` | reads a map file |
 //! | `refused` | lets a start refuse the map that a reload has refused |
+//! | `renamed` | the mailboxes whose records a configuration would not find |
 //! | `outage_cache` | the last answers of a socketmap |
 //! | `last_failure` | the last failed lookup of a socketmap |
 //! | `socketmap`, `connection` | asks a socketmap server; one connection to it |
@@ -15,6 +16,7 @@ mod last_failure;
 mod loader;
 mod outage_cache;
 mod refused;
+mod renamed;
 mod socketmap;
 
 use std::io;
@@ -24,6 +26,7 @@ use parking_lot::Mutex;
 
 pub use file::MapFile;
 pub use loader::{PreparedMap, UserMapLoader};
+pub use renamed::{RenamedCheckError, renamed_mailboxes};
 
 use connection::SocketmapConnection;
 use homing_core::homes::{MissingRecords, Unsupported};

@@ -4,6 +4,7 @@ use super::{CanLogIn, NAMED, Objection, RING};
 use crate::Wall;
 use crate::homes::{HomesState, MapAgreement, MissingRecords, ProxyName};
 use crate::records::RecordKind;
+use crate::renamed::{FormerRecord, RenamedSummary};
 use crate::snapshot::Snapshot;
 use crate::suspension::reason_and_operator;
 use crate::words::rough_duration;
@@ -25,6 +26,8 @@ pub struct HomesFacts {
     pub state: HomesState,
     /// Why the map gives no homes.
     pub map_fault: Option<MapOutage>,
+    /// The mailboxes whose records are under former names.
+    pub renamed: Vec<RenamedSummary>,
 }
 
 /// Why a map that is in force gives no homes.
@@ -52,7 +55,12 @@ pub enum MapOutage {
 
 impl HomesFacts {
     /// Walks all suspensions, which are 20,000 at most.
-    pub fn of(snapshot: &Snapshot, map_fault: Option<MapOutage>, now: Wall) -> HomesFacts {
+    pub fn of(
+        snapshot: &Snapshot,
+        map_fault: Option<MapOutage>,
+        renamed: Vec<RenamedSummary>,
+        now: Wall,
+    ) -> HomesFacts {
         let mut all: Vec<_> = snapshot.records.all(RecordKind::Suspension).collect();
         all.sort_by_key(|it| it.1.since);
         let oldest = all.iter().take(NAMED).map(|(user, record)| {
@@ -72,6 +80,7 @@ impl HomesFacts {
                 ..snapshot.homes
             },
             map_fault,
+            renamed,
         }
     }
 
@@ -129,6 +138,16 @@ impl HomesFacts {
                 add(CanLogIn::Partly, text, MAPS);
             }
             None => {}
+        }
+        for renamed in &self.renamed {
+            match renamed.first.record {
+                FormerRecord::Suspension => add(CanLogIn::Yes, renamed.to_string(), SUSPENSIONS),
+                FormerRecord::Home(_) => add(
+                    CanLogIn::Partly,
+                    format!("{HOMES_UNKNOWN}{renamed}"),
+                    "homing check",
+                ),
+            }
         }
         if self.state.has_uncompared_records {
             add(CanLogIn::Yes, UNCOMPARED_RECORDS.to_owned(), RING);

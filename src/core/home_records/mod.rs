@@ -134,6 +134,27 @@ impl HomeRecords {
         self.record_of(self.entry(name)?)
     }
 
+    /// The stamp of a name's last change, also if that has removed its record. 0: there was none.
+    pub fn stamp(&self, name: &[u8]) -> u64 {
+        self.entry(name).map_or(0, |entry| entry.stamp)
+    }
+
+    /// The names whose records were set or removed since an `earlier` state of these records. It reads only the groups
+    /// that have changed.
+    pub fn changed_since<'a>(&'a self, earlier: &'a HomeRecords) -> impl Iterator<Item = &'a [u8]> {
+        let groups = self.groups.iter().enumerate();
+        let changed = groups.filter(|(number, group)| group.sum != earlier.sum(*number));
+        changed.flat_map(|(number, group)| {
+            // Both are sorted, and no name ever leaves a group.
+            let before = earlier.groups.get(number).map(|group| group.behind(None));
+            let mut before = before.into_iter().flatten().peekable();
+            group.behind(None).filter_map(move |(name, entry)| {
+                let known = before.next_if(|(known, _)| *known == name);
+                (known != Some((name, entry)) && name != MARK).then_some(name)
+            })
+        })
+    }
+
     /// How many records are in force.
     pub fn count(&self) -> usize {
         self.in_force

@@ -168,7 +168,12 @@ impl Records {
 
     /// The changes of a kind that are not on disk yet, lifted records included.
     pub fn unsaved_lines(&self, kind: RecordKind) -> impl Iterator<Item = RecordLine> {
-        self.kinds[kind as usize].lines_since(self.saved)
+        self.lines_since(kind, self.saved)
+    }
+
+    /// The changes of a kind after this [`Records::version`], lifted records included.
+    pub fn lines_since(&self, kind: RecordKind, version: u64) -> impl Iterator<Item = RecordLine> {
+        self.kinds[kind as usize].lines_since(version)
     }
 
     /// The file has this version now.

@@ -135,6 +135,7 @@ impl Shared {
         self.ring
             .mailbox()
             .send(ring::Message::Reloaded(config.clone(), certificates));
+        self.lookups.user_table().set_name_rules(&proxy_files.names);
         self.mail.reloaded(config, proxy_files);
         map.into_iter().for_each(PreparedMap::install);
         // A `log_level` that names `homing::cli` means this line too.

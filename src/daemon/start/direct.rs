@@ -134,6 +134,11 @@ pub(super) fn direct(
     };
     let mail = ServiceBuilder::restoring(&shared, take(&mut restored.mail.services));
     let mail = mail.map_err(Refused::config)?;
+    let names = match &mail {
+        Some(services) => services.names.clone(),
+        None => homing_settings::files::names(&settings).map_err(Refused::config)?,
+    };
+    lookups.user_table().set_name_rules(&names);
     if let Some(lease_end) = lease_end {
         let has_left = restored.mail.leave.is_some() && mail.is_some();
         let commands = take(&mut restored.commands);

@@ -74,7 +74,8 @@ pub struct ServiceBuilder {
     pub(super) doveadm: Arc<DoveadmPasswords>,
     /// Ways to log in in addition to `PLAIN` and `LOGIN`, as the service that checks passwords offers them.
     pub(super) passed: Vec<Mechanism>,
-    pub(super) names: Rules,
+    /// Which names are one mailbox.
+    pub names: Rules,
     pub(super) secured: Arc<Secured>,
     pub(super) penalties: Arc<SharedPenalties>,
     /// Most connections of clients at a time.
@@ -203,7 +204,8 @@ pub struct ProxyFiles {
     pub(super) doveadm: Arc<DoveadmPasswords>,
     ticket_secrets: Vec<Secret>,
     client_authorities: Option<Arc<ClientAuthorities>>,
-    pub(super) names: Rules,
+    /// Which names are one mailbox.
+    pub names: Rules,
 }
 
 impl ProxyFiles {

@@ -1,7 +1,7 @@
 //! What a login or a hold asks before it gets a backend: the user's home, and whether the user is suspended.
 
 use homing_core::Mono;
-use homing_user_table::homes::{HomeRefusal, HomeSearch, HomeStatus, Wake, suspension};
+use homing_user_table::homes::{HomeRefusal, HomeSearch, HomeStatus, Wake};
 use homing_wire::home::HomeFailure;
 
 use crate::placement::Placement;
@@ -52,7 +52,8 @@ impl HomeGate {
         }
         let snapshot = placement.snapshot();
         if wanted.is_fixed {
-            return match suspension(wanted.mailbox, &snapshot) {
+            let homes = &placement.user_table().homes;
+            return match homes.suspension(wanted.mailbox, &snapshot) {
                 Some(_) => Err(Closed::Refused(HomeRefusal::Suspended.into())),
                 None => Ok(wanted.tag),
             };

@@ -6,8 +6,11 @@
 //! | `search` | the way of one login, delivery or lookup through the gate |
 //! | `questions` | what searches ask the ring, and what other proxies have asked lately |
 //! | `waiting` | searches that wait for the next snapshot |
+//! | `former_names`, `renaming` | records that were made under other rules for names; what they mean for the gate |
 
+mod former_names;
 mod questions;
+mod renaming;
 mod search;
 #[cfg(test)]
 mod tests;
@@ -21,6 +24,7 @@ use std::sync::{Arc, OnceLock};
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 
+pub use former_names::FormerNames;
 use homing_core::home_records::HomeRecord;
 use homing_core::homes::{MapAgreement, MissingRecords};
 use homing_core::records::RecordKind;
@@ -28,6 +32,7 @@ use homing_core::snapshot::Snapshot;
 use homing_mail::name::home_key;
 use homing_wire::home::MapLine;
 use questions::Questions;
+use renaming::Renaming;
 pub use search::{HomeRefusal, HomeSearch, HomeStatus, MIGRATION_WAIT, suspension};
 use waiting::SnapshotWaiters;
 
@@ -110,7 +115,7 @@ impl dyn UserMap + '_ {
     }
 
     /// What the home records say of a mailbox. `None`: this map decides.
-    pub fn recorded_home(&self, mailbox: &[u8], snapshot: &Snapshot) -> Option<MapResult> {
+    fn recorded_home(&self, mailbox: &[u8], snapshot: &Snapshot) -> Option<MapResult> {
         if self.lacks_records(snapshot) {
             let why = MissingRecords::of(&snapshot.home_records);
             return Some(Err(MapFailure(why.to_string().into())));
@@ -137,6 +142,7 @@ pub struct Homes {
     /// See [`Homes::confirm_map`].
     confirmations: AtomicU64,
     waiters: SnapshotWaiters,
+    renaming: Renaming,
     /// Wakes the ring thread.
     wake_ring: OnceLock<Wake>,
     /// Wakes the thread that writes the records.
@@ -169,7 +175,7 @@ impl Homes {
         self.map.load().as_deref().cloned()
     }
 
-    /// Counts the calls of [`Homes::set_map`].
+    /// Counts the changes of the map and of the rules for names.
     pub fn generation(&self) -> u64 {
         self.generation.load(Ordering::SeqCst)
     }

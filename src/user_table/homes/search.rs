@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::questions::AnswerSlot;
-use super::{MapFailure, MapResult, UserMap, Wake};
+use super::{Homes, MapFailure, MapResult, UserMap, Wake};
 use crate::UserTable;
 use homing_core::homes::{HomeVerdict, MapAgreement, NO_MAP, Unsupported};
 use homing_core::records::{Record, RecordKind};
@@ -178,7 +178,7 @@ impl HomeSearch {
         now: Mono,
     ) -> Result<bool, HomeRefusal> {
         let (homes, records) = (&table.homes, &snapshot.records);
-        if let Some(record) = suspension(&self.mailbox, snapshot) {
+        if let Some(record) = homes.suspension(&self.mailbox, snapshot) {
             let waited = now.since(*self.suspended_since.get_or_insert(now));
             let waits = is_brief(record, clock::wall()) && waited < MIGRATION_WAIT;
             return match waits && self.await_snapshot(table, snapshot) {
@@ -223,7 +223,7 @@ impl HomeSearch {
         if is_outdated || is_superseded || matches!(self.step, SearchStep::Begin) {
             self.found_with = versions;
             self.announcements_seen = homes.announcements.load(Ordering::SeqCst);
-            self.step = self.ask_map(map.as_deref(), snapshot)?;
+            self.step = self.ask_map(homes, map.as_deref(), snapshot)?;
         }
         if let SearchStep::AskingMap(slot) = &self.step {
             let Some(result) = slot.get() else {
@@ -258,6 +258,7 @@ impl HomeSearch {
 
     fn ask_map(
         &mut self,
+        homes: &Homes,
         map: Option<&dyn UserMap>,
         snapshot: &Snapshot,
     ) -> Result<SearchStep, HomeRefusal> {
@@ -268,7 +269,7 @@ impl HomeSearch {
             self.tag = Some(Box::default());
             return Ok(SearchStep::Found);
         };
-        if let Some(result) = map.home(&self.mailbox, snapshot) {
+        if let Some(result) = homes.home(map, &self.mailbox, snapshot) {
             self.tag = result.map_err(HomeRefusal::MapFailed)?;
             return Ok(SearchStep::Found);
         }

@@ -4,6 +4,7 @@ pub mod fixed_homes;
 pub mod home_records;
 pub mod map_safety;
 pub mod migration;
+pub mod new_names;
 pub mod pairs;
 pub mod socketmap;
 pub mod suspension_reasons;

@@ -64,7 +64,13 @@ impl Handle<ChangeHomes> for Handlers<'_> {
                     format!("this would change the home of {mailbox}: suspend the user first");
                 return Err(ApiError::Refused(text));
             }
-            names.push(map.key(name).into_owned());
+            let key = map.key(name);
+            if tag.is_none() {
+                // No command can name these records any more.
+                let former_names = self.daemon.user_table.homes.former_names();
+                names.extend(former_names.of_home(&key).map(<[u8]>::to_vec));
+            }
+            names.push(key.into_owned());
         }
         Ok(Outcome::Change(Request::Homes(HomeChange {
             names,

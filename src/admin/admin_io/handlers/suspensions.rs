@@ -48,6 +48,15 @@ impl Handle<ChangeSuspension> for Handlers<'_> {
         let record = snapshot
             .records
             .get(RecordKind::Suspension, user.as_bytes());
+        // Neither a resume nor a migration may take this mailbox for an open one.
+        if record.is_none()
+            && (change.why.is_none() || change.expected.is_some())
+            && let former_names = self.daemon.user_table.homes.former_names()
+            && let Some(renamed) = former_names.suspended(user.as_bytes())
+        {
+            let text = format!("{renamed}: run `{}`", renamed.command());
+            return Err(ApiError::Refused(text));
+        }
         let present = record.map_or("", |record| reason_and_operator(record).0);
         let differs = |expected: String| expected != present && stored(&expected) != present;
         if change.expected.is_some_and(differs) {

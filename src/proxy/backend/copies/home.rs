@@ -31,11 +31,14 @@ pub(super) fn check(source: Account<'_>, target: &CopyBackend) -> Result<(), Cop
     else {
         return failed("this proxy has no user_map, or is still receiving the home records");
     };
-    let home = map.home(mailbox, &snapshot).or_else(|| {
-        let (sender, receiver) = mpsc::channel();
-        map.ask(mailbox, Box::new(move |home| drop(sender.send(home))));
-        receiver.recv().ok()
-    });
+    let home = user_table
+        .homes
+        .home(&*map, mailbox, &snapshot)
+        .or_else(|| {
+            let (sender, receiver) = mpsc::channel();
+            map.ask(mailbox, Box::new(move |home| drop(sender.send(home))));
+            receiver.recv().ok()
+        });
     let is_at_source = home == Some(Ok(Some(source.backend.tag.clone())));
     match is_at_source && source.backend.tag != target.tag {
         true => Ok(()),
