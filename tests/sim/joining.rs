@@ -236,10 +236,11 @@ fn joining_seeds() {
     assert!(report.is_clean(), "{}", report.failures());
 }
 
-/// Commands come a second time behind a late block. The right sends a command that the block has included.
+/// Commands come a second time behind a late block. The right sends a command that the block has included. A
+/// command crosses a saved state, or the one before it. The settings of a second joining proxy come behind the block.
 #[test]
 fn commands_stay_in_rare_races() {
-    for seed in [201, 241, 441, 456, 557] {
+    for seed in [201, 241, 441, 456, 557, 902, 1353, 1367, 2309] {
         assert_eq!(run(seed, false).violation, None, "seed {seed}");
     }
 }

@@ -184,7 +184,11 @@ impl Member {
         self.last_sync_seq = 0;
         self.last_sync_time = 0;
         self.last_sync_count = 0;
-        self.agreed = 0;
+        // Each new connection looks like a restart, and must not make the next command look like a crossing one. After
+        // a real restart the stamps of a Homing proxy show which lines are outdated.
+        if !self.homing {
+            self.agreed = 0;
+        }
         self.weak.clear();
     }
 

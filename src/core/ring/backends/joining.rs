@@ -32,15 +32,28 @@ fn is_first_right(peer: &PeerConnection, now: Mono) -> bool {
     peer.exchange().has_offered_as_joiner && is_young(peer, now)
 }
 
+/// Whether a line counts whatever this joining proxy has saved. Its right may be Dovecot's director in a complete ring,
+/// which would take the result of a crossing for a command. If no ring is complete, the saved state is restored later.
+pub(super) fn overrides_saved(id: ConnId, line: &HostLine<'_>, mesh: &Mesh) -> bool {
+    line.stamps.is_none()
+        && !mesh.standing().is_handshaked()
+        && mesh.connection(id).is_some_and(PeerConnection::is_dialler)
+}
+
 /// Notes that this proxy, which joins or has just joined, has followed a command that came over this connection.
 pub(super) fn note_command(
     id: ConnId,
     backend: BackendId,
     origin: Option<Origin>,
-    mesh: &mut Mesh,
+    tier: &mut TierState,
 ) {
+    // A HOST line of Dovecot's director may come from its settings. A removal is always a command.
+    let is_removal = tier.backends().find(backend).is_none();
+    let is_command =
+        |peer: &PeerConnection| is_in_a_ring(peer) || (is_removal && !peer.is_joining());
+    let mesh = &mut tier.mesh;
     let is_noted = |peer: &PeerConnection| {
-        (is_in_a_ring(peer) && !mesh.standing().is_handshaked())
+        (is_command(peer) && !mesh.standing().is_handshaked())
             || (peer.exchange().has_replaced_backends && is_young(peer, mesh.now().mono))
     };
     if mesh.connection(id).is_some_and(is_noted)

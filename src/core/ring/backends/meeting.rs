@@ -6,7 +6,7 @@
 use super::joining::{has_followed, is_in_a_ring};
 use super::{BackendLines, Fate, announce_gone, contradict, pass_on};
 use crate::Wall;
-use crate::backends::{Announcer, HostLine, Merged, SURE};
+use crate::backends::{Announcer, HostLine, Merged, NewerSide, SURE};
 use crate::ring::driver::ConnId;
 use crate::ring::mesh::{Mesh, PeerConnection};
 use crate::ring::tier::TierState;
@@ -40,6 +40,9 @@ impl BackendLines {
             return tier.mesh.refuse(id, &error);
         }
         let line = HostLine::from(host);
+        // The settings of another joining proxy do not replace what the ring has sent.
+        let is_no_command =
+            self.only_follows(tier) && tier.backends().later(&line) == NewerSide::Neither;
         let exchange = tier.mesh.exchange_mut(id);
         let merged = match exchange.and_then(|exchange| exchange.unnamed_backends.as_mut()) {
             Some(unnamed) => {
@@ -49,6 +52,7 @@ impl BackendLines {
                 }
                 self.merge(&line, SURE, tier)
             }
+            None if is_no_command => None,
             None => self.merge_by(&line, 0, compares_stamps(id, &tier.mesh), tier),
         };
         let sender = tier.mesh.member_at(id);

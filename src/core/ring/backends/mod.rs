@@ -88,8 +88,12 @@ impl BackendLines {
         }
         // Its changes after an agreement with us are newer than our list, however long other lines are under way.
         let issuer = origin.and_then(|origin| tier.mesh.members().get(origin.proxy));
-        let agreed = issuer.map_or(0, |member| member.agreed);
         let line = HostLine::from(host);
+        let agreed = if joining::overrides_saved(id, &line, &tier.mesh) {
+            SURE
+        } else {
+            issuer.map_or(0, |member| member.agreed)
+        };
         let sender = tier.mesh.member_at(id);
         if joining::skips(id, host.id, origin, &mut tier.mesh) {
             return;
@@ -100,7 +104,7 @@ impl BackendLines {
         let is_later = tier.backends().later(&line) == NewerSide::Theirs;
         let merged = self.merge(&line, agreed, tier);
         if matches!(merged, Some(Merged::Unchanged | Merged::Changed { .. })) {
-            joining::note_command(id, host.id, origin, &mut tier.mesh);
+            joining::note_command(id, host.id, origin, tier);
         }
         match merged {
             // A command that changes nothing goes round too. Else the issuer's left would get only the copy that travels
@@ -121,9 +125,9 @@ impl BackendLines {
         if joining::skips(id, backend, origin, &mut tier.mesh) {
             return;
         }
-        joining::note_command(id, backend, origin, &mut tier.mesh);
         let sender = tier.mesh.member_at(id);
         self.drop_backend(backend, Fate::Removed, origin, sender, tier);
+        joining::note_command(id, backend, origin, tier);
     }
 
     /// Forgets the users of a backend and perhaps the backend itself, and tells the others. Without an origin the command

@@ -99,15 +99,16 @@ fn a_proxy_that_restarts_takes_the_hosts_of_the_ring() {
     );
 }
 
-/// A command that came over the right before the ring's backends did is undone by them; its copy from the left
-/// is carried out. What was heard about users stays: it comes only once.
+/// A weight that came from Dovecot's director before the ring's backends did is undone by them; its copy from the left
+/// is carried out. A removal stays. So does what was heard about users: it comes only once.
 #[test]
 fn a_command_that_is_gone_with_our_hosts_is_followed_when_it_comes_again() {
     let mut s = Scripted::started(&Setup::default());
     let left = s.met(31);
     let right = s.reached(33);
     s.introduce(right, 33);
-    let command = from("HOST-REMOVE", 33, 9, "10.0.0.2");
+    s.say(right, &from("HOST-REMOVE", 33, 8, "10.0.0.2"));
+    let command = from("HOST", 33, 9, "10.0.0.1\t50");
     s.say(right, &command);
     let user = s.user(77, 1, 0);
     s.say(right, &user);
@@ -122,10 +123,10 @@ fn a_command_that_is_gone_with_our_hosts_is_followed_when_it_comes_again() {
             "HOST-HAND-END\t1",
         ],
     );
-    assert!(is_there(&s));
+    assert!(!is_there(&s));
     assert_eq!(s.known(77).map(|it| it.0), Some(backend(1)));
     s.say(left, &command);
-    assert!(!is_there(&s));
+    assert_eq!(s.ring.backends().find(backend(1)).unwrap().weight, 50);
     assert_eq!(s.known(77).map(|it| it.0), Some(backend(1)));
 }
 
