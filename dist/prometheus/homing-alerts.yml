@@ -384,7 +384,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Proxy {{ $labels.instance }} has rejected all clients for 30 minutes"
-          description: "It has left the tier by homing proxy drain. Run homing proxy resume there when the maintenance is over."
+          description: "It has left the tier by homing proxy drain. Run homing proxy resume there when the maintenance is over. Or its settings differ from those of the others, which homing status shows."
       - alert: HomingNoFailoverQuorum
         expr: homing_health_votes_missing > 0
         for: 5m

@@ -16,6 +16,7 @@
 //! | [`health`] | which backends do not work, and what is ordered then |
 //! | [`hash_ring`] | which backend a new user gets |
 //! | [`pairs`] | which side of a tag with a standby serves |
+//! | [`placement_rules`] | whether a proxy may begin to serve beside others whose settings differ |
 //! | [`promotion`] | at which side the storage of such a tag is promoted |
 //! | [`admission`] | how many new users are let in |
 //! | [`snapshot`] | what every lookup reads: backends, rings, ring state |
@@ -73,6 +74,7 @@ pub mod moves;
 pub mod outcomes;
 pub mod pairs;
 pub mod parking;
+pub mod placement_rules;
 pub mod promotion;
 pub mod records;
 pub mod registry;

@@ -12,6 +12,7 @@ use super::{BackendSlot, TagId, UserHash, UserKey, Wall};
 use crate::home_records::HomeRecords;
 use crate::homes::HomesState;
 use crate::locators::Locators;
+use crate::placement_rules::RulesGate;
 use crate::records::Records;
 use crate::user_hash::Template;
 use homing_wire::dns_name::DnsName;
@@ -86,6 +87,8 @@ pub struct Snapshot {
     pub tell: bool,
     /// This proxy is not handshaked, but a Homing proxy that is can be asked for users we do not know.
     pub asks: bool,
+    /// Whether the placement rules of the other proxies let this one serve.
+    pub rules_gate: RulesGate,
     /// Lowest protocol minor version in the ring.
     pub ring_min_version: u32,
     /// Expiry times of users.
@@ -133,6 +136,8 @@ pub struct RingState {
     pub tell: bool,
     /// [`Snapshot::asks`].
     pub asks: bool,
+    /// [`Snapshot::rules_gate`].
+    pub rules_gate: RulesGate,
     /// [`Snapshot::ring_min_version`].
     pub min_version: u32,
 }
@@ -148,6 +153,7 @@ impl RingState {
             alone: true,
             tell: false,
             asks: false,
+            rules_gate: RulesGate::Open,
             min_version: MINOR,
         }
     }
@@ -172,6 +178,7 @@ impl RingState {
             alone: snapshot.alone,
             tell: snapshot.tell,
             asks: snapshot.asks,
+            rules_gate: snapshot.rules_gate,
             min_version: snapshot.ring_min_version,
         }
     }

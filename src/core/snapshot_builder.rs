@@ -315,6 +315,7 @@ impl SnapshotBuilder {
             alone: standing.alone,
             tell: standing.tell,
             asks: standing.asks,
+            rules_gate: standing.rules_gate,
             ring_min_version: standing.min_version,
             expiry: self.expiry(),
             username_hash: Arc::clone(&self.config.username_hash),

@@ -120,6 +120,22 @@ impl MailProxy {
         self.backend_kicks.kick_after_returns(previous, current);
     }
 
+    /// Whether a client is connected, here or at the process before. It is exact only while the listeners are closed.
+    pub fn has_clients(&self) -> bool {
+        let mut loads = self.counts.loads().into_values();
+        loads.any(|load| load.connections + load.waiting > 0)
+            || !self.registry.knows_all_tasks()
+            || !self.registry.sessions.is_empty()
+    }
+
+    /// The digest of the aliases in force, and since when they are. `None`: no mail is served.
+    pub fn aliases(&self) -> Option<(u64, Mono)> {
+        let naming = self.registry.sessions.naming();
+        self.presence
+            .is_open()
+            .map(|_| (naming.rules.aliases.digest(), naming.since))
+    }
+
     /// Whether a listener serves tasks, or the process before has left one.
     pub fn serves_tasks(&self) -> bool {
         let config = self.config.load();
@@ -142,7 +158,8 @@ impl MailProxy {
 
     /// Writes the metrics of the mail proxy. The cost does not depend on the number of sessions.
     pub fn write_metrics(&self, out: &mut Exposition) {
-        if let Some(accepts) = self.presence.is_open() {
+        if let Some(is_open) = self.presence.is_open() {
+            let accepts = is_open && !self.presence.is_waiting();
             let help = "1 if mail clients are accepted, 0 after `homing proxy drain`.";
             out.gauge("homing_mail_accepts", help, accepts);
         }

@@ -23,12 +23,14 @@ use super::proxy::greeting::Greeting;
 use super::proxy::mail_auth::MailAuth;
 use super::schema::table::{Reload, Spec, declare_settings};
 use super::schema::value::{ProtocolPorts, SettingType};
+use super::tier::placement_rules::{RuleScope, hash_meaning};
 use super::tier::user_map::{self, UserMapSource};
 use super::tier::{named_backends, named_proxies};
 use super::{
     BackendTls, BruteForce, ConfiguredBackend, FlushUri, HealthCheck, IoDriver, KickService,
     Listener, LogFormat, MinProtocol, SslOptions, TagSettings, TlsList, TlsRecords, UsernameField,
 };
+use homing_core::placement_rules::meaning;
 use homing_wire::identity::BackendId;
 
 const FLUSH_TARGETS: &str = "unix:PATH, tcp:HOST:PORT or exec:PROGRAM";
@@ -64,8 +66,9 @@ declare_settings! {
     resolve_interval: Duration = "60 s", Live, range(0, 86_400);
 
     /// How long a user stays on its backend after its last activity. Must be the same on all proxies.
-    /// Stop all proxies to change it: see docs/operate/upgrades.md.
-    director_user_expire: u32 = "15 min", Restart, kind(Kind::Time), at_least(10);
+    /// Drain all proxies to change it: see docs/operate/upgrades.md.
+    director_user_expire: u32 = "15 min", Restart, kind(Kind::Time), at_least(10),
+        placement_rule(RuleScope::Ring, |config| config.director_user_expire);
 
     /// A proxy serves only under a lease from a majority of the proxies, so that a partition cannot put a user on
     /// two backends. Needs three proxies, and must be the same on all. See docs/guides/fencing.md.
@@ -73,13 +76,15 @@ declare_settings! {
 
     /// The part of the user name that is hashed: %u whole name, %n local part, %d domain; L before the letter
     /// converts to lower case. Must be the same on all proxies, login processes and doveadm.
-    /// Stop all proxies to change it: see docs/operate/upgrades.md.
-    director_username_hash: String = "%Lu", Restart;
+    /// Drain all proxies to change it: see docs/operate/upgrades.md.
+    director_username_hash: String = "%Lu", Restart,
+        placement_rule(RuleScope::Placing, hash_meaning);
 
     /// User names are cut before this character for the choice of a backend. Leave it empty in a ring with Dovecot
     /// directors of 2.3.19 and older, which ignore it.
-    /// Stop all proxies to change it: see docs/operate/upgrades.md.
-    auth_master_user_separator: Option<u8> = "" by resolve, Restart;
+    /// Drain all proxies to change it: see docs/operate/upgrades.md.
+    auth_master_user_separator: Option<u8> = "" by resolve, Restart,
+        placement_rule(RuleScope::Placing, |config| meaning::of_separator(config.auth_master_user_separator));
 
     /// The flush script to call when a user has been moved: unix:PATH, tcp:HOST:PORT or exec:PROGRAM, with %i and %h
     /// for address and name of the new backend. A relative path is taken from base_dir.
@@ -397,8 +402,9 @@ declare_settings! {
 
     /// Domain that the proxy appends to names without one when it chooses a backend. The backend still gets the
     /// name as typed. Empty: none.
-    /// Drain all proxies to change it: see docs/guides/user-names.md.
-    auth_default_domain: String = "", Live;
+    /// Drain all proxies to change it: see docs/operate/upgrades.md.
+    auth_default_domain: String = "", Live,
+        placement_rule(RuleScope::Mail, |config| meaning::of_domain(&config.auth_default_domain));
 
     /// Names without a domain are other mailboxes than names with one, or all names have one. Homing then does not warn
     /// that ann and ann@example.org get different backends.
@@ -406,11 +412,15 @@ declare_settings! {
 
     /// Pairs of characters. The proxy replaces the first of each pair with the second when it chooses a backend.
     /// Set it as in Dovecot's auth, or to %@ for Cyrus.
-    auth_username_translation: String = "", Live;
+    /// Drain all proxies to change it: see docs/operate/upgrades.md.
+    auth_username_translation: String = "", Live,
+        placement_rule(RuleScope::Mail, |config| meaning::of_translation(&config.auth_username_translation));
 
     /// The proxy strips the address extension after one of these characters when it chooses a backend. Empty:
     /// none.
-    recipient_delimiter: String = "+", Live;
+    /// Drain all proxies to change it: see docs/operate/upgrades.md.
+    recipient_delimiter: String = "+", Live,
+        placement_rule(RuleScope::Mail, |config| meaning::of_delimiters(&config.recipient_delimiter));
 
     /// Names that lead to another mailbox, for the choice of a backend by the proxy: lines of an alias and a
     /// name, or of two domains that begin with @. It is read again at every reload.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::grammar::written::{configured_backend, place_text};
-use super::schema::table::{Reload, Spec, TABLE};
+use super::schema::table::{Reload, Spec, TABLE, find};
 use super::{Config, ConfiguredBackend, HealthCheck, Listener, key};
 
 /// One difference between two configurations.
@@ -33,18 +33,10 @@ impl fmt::Display for Change {
 /// What the change does that one would not expect.
 fn consequence(name: &str, reload: Reload) -> &'static str {
     let is_one_of = |keys: &[&Spec]| keys.iter().any(|key| key.name == name);
-    if is_one_of(&[key::director_username_hash, key::auth_master_user_separator]) {
-        ", after which users have other hashes: those with sessions may log in to another backend. Restart \
-         all proxies together (docs/operate/upgrades.md, settings of the whole ring)"
-    } else if is_one_of(&[key::director_user_expire]) {
-        ", of all proxies together: one that forgets users sooner than others sends them elsewhere \
-         (docs/operate/upgrades.md, settings of the whole ring)"
-    } else if is_one_of(&[
-        key::auth_default_domain,
-        key::auth_username_translation,
-        key::recipient_delimiter,
-        key::username_alias_file,
-    ]) {
+    let is_rule = find(name).is_some_and(Spec::is_placement_rule);
+    if is_rule && reload == Reload::Restart {
+        ", or an upgrade, while all proxies are drained (docs/operate/upgrades.md, settings of the whole ring)"
+    } else if is_rule || is_one_of(&[key::username_alias_file]) {
         "; sessions of mailboxes that have another name now end, and mail clients connect again"
     } else if name == "listener" {
         ", or an upgrade: run homing upgrade (docs/operate/upgrades.md, changing listeners)"

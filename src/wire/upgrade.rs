@@ -37,6 +37,8 @@ pub enum Feature {
     Mailboxes = 0b0100,
     /// [`Kind::UpgradeState`] after the commit too, and commands with their tickets. Includes [`Feature::Sections`].
     LateSections = 0b1010,
+    /// The section of the placement rules. An older program would warn of it.
+    Rules = 0b1_0000,
 }
 
 /// The features of one program. The default has none, as a hello without their byte.
@@ -45,7 +47,7 @@ pub struct Features(u8);
 
 impl Features {
     /// The features of this program.
-    pub const ALL: Features = Features(0b1111);
+    pub const ALL: Features = Features(0b1_1111);
 
     /// The features that a hello announces.
     pub fn of_hello(hello: &[u8]) -> Features {

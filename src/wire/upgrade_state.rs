@@ -168,6 +168,7 @@ names! {
     Vec<GracefulCommand>: "graceful commands",
     Vec<WaitingCommand>: "waiting commands",
     RingKnowledge: "ring",
+    Vec<crate::ring::RulesLine>: "placement rules",
     Vec<StoredEvent>: "events",
     crate::ring::SavedVotes: "votes",
     VoteHolder: "vote holder",

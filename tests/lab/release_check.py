@@ -43,7 +43,8 @@ PARTS = {
     "other-programs": "make test-other-servers test-thunderbird",
     "nfs": "make test-nfs",
     "kubernetes": "make test-kubernetes ONLY='chart compose at-rest control rollout backends delete force-delete'",
-    "chart": "make test-kubernetes ONLY='scale-proxies scale-backends typo list-backend fence reinstall released'",
+    "chart": "make test-kubernetes ONLY='scale-proxies scale-backends typo "
+    "rules list-backend fence reinstall released'",
     "platforms": "make test-platforms",
     "reproducible": "make reproducible",
     "install": "make install-test",

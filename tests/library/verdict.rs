@@ -1,13 +1,14 @@
 //! The verdict of the tier, from the outcomes that proxies record to its one line.
 
 use homing_api::verdict::{
-    Answer, BackendEvidence, BackendUse, Cause, CheckResult, ProxyEvidence, TierEvidence, Verdict,
-    judge,
+    AliasesInForce, Answer, BackendEvidence, BackendUse, Cause, CheckResult, ProxyEvidence,
+    TierEvidence, Verdict, judge,
 };
 use homing_core::Mono;
 use homing_core::outcomes::{Attempt, OutcomeLog, Rejections};
 use homing_kit::situations::model::{ELSEWHERE, HOME, Model, ONSET, Stage, backend, proxy};
 use homing_kit::situations::{Blamed, SITUATIONS, Situation, fails_if, situation};
+use homing_mail::name::{Aliases, Rules};
 use homing_user_table::outcomes::Outcomes;
 use homing_wire::identity::BackendId;
 use homing_wire::outcomes::{Fault, UserOutcome, UserSample, sample_hash};
@@ -349,4 +350,30 @@ fn an_upgrade_keeps_the_known_clients_and_services() {
     assert!(new.clients.knows_network(HOME));
     assert!(!new.clients.knows_network(ELSEWHERE));
     assert_eq!(new.proven_services(), [(backend(0), "imap".to_owned())]);
+}
+
+#[test]
+fn aliases_that_differ_are_a_risk_once_a_rollout_would_be_over() {
+    let verdict = |last_file: &str, age| {
+        let mut tier = TierEvidence::default();
+        for (index, text) in ["a b\nc d", "# sorted\nC: d\na b", last_file]
+            .into_iter()
+            .enumerate()
+        {
+            let digest = Aliases::parse(text, &Rules::default()).unwrap().digest();
+            let mut evidence = ProxyEvidence::default();
+            let age = if index == 2 { 86_400 } else { age };
+            evidence.watched.aliases = Some(AliasesInForce { digest, age });
+            tier.proxies.push((proxy(index), evidence));
+        }
+        // An older proxy tells none.
+        tier.proxies.push((proxy(3), ProxyEvidence::default()));
+        judge(&tier, None).unwrap()
+    };
+    assert_eq!(verdict("a b\nc d", 30).answer, Answer::Yes);
+    assert_eq!(verdict("a d\nc b", 29).answer, Answer::Yes);
+    let lasting = verdict("a d\nc b", 30);
+    assert_eq!(lasting.answer, Answer::AtRisk);
+    let named = format!("proxy {}: the aliases of username_alias_file", proxy(2));
+    assert!(lasting.summary.contains(&named), "{}", lasting.summary);
 }

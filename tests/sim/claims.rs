@@ -98,6 +98,9 @@ impl Places for ThreadPlaces<'_> {
 impl World {
     /// A client sends a password to a proxy, or an MTA names a recipient.
     pub fn peek(&mut self, n: usize, user: usize) {
+        let Some(user) = self.name_at(n, user) else {
+            return;
+        };
         self.stats.logins += 1;
         let claim = Claim {
             user,
@@ -167,7 +170,8 @@ impl World {
     /// A login takes its next step.
     pub fn claim(&mut self, n: usize, mut claim: Claim) {
         self.update_registry(n);
-        if self.options.fencing && !self.may_relay(n) {
+        let is_closed = self.name_at(n, claim.user) != Some(claim.user);
+        if is_closed || self.options.fencing && !self.may_relay(n) {
             self.stats.refused += 1;
             return self.leave_backend(n, &mut claim);
         }

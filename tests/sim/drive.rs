@@ -56,8 +56,9 @@ impl World {
         if let Some(pod) = &mut node.pod {
             World::recall_pod(pod, me, self.more.next(), &mut process);
         }
+        self.read_rules(n, &mut process);
         prepare(&mut process);
-        node.process = Some(process);
+        self.nodes[n].process = Some(process);
         say!(self, "[{n}] starts as {me:?}");
         self.adopt_sessions(n);
         let at = self.nodes[n].at(n);

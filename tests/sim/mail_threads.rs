@@ -41,6 +41,8 @@ impl World {
         let Some(process) = self.nodes[n].process.as_mut() else {
             return;
         };
+        process.table.has_sessions =
+            self.rules.is_some() && self.sessions.values().any(|session| session.at.node == n);
         let registry = &mut process.table.registry;
         registry.now = now;
         let has_ended = |session| !self.sessions.contains_key(&session);

@@ -126,6 +126,8 @@ pub struct SimTable {
     pub read: Vec<Arc<Snapshot>>,
     pub beside: Beside,
     pub registry: SimRegistry,
+    /// Whether a session is left. It is kept only where placement rules are simulated.
+    pub has_sessions: bool,
     /// Users whose sessions late kicks have not ended yet, by the serials of the kicks.
     pub ending: BTreeMap<u64, UserHash>,
     /// Backends whose sessions the proxy is to end, with their keys in `ending`.
@@ -393,6 +395,7 @@ impl Process {
                 read: vec![Arc::clone(&snapshot); options.cores],
                 beside: Beside::default(),
                 registry: SimRegistry::new(now),
+                has_sessions: false,
                 ending: BTreeMap::new(),
                 ended_backends: Vec::new(),
                 homes: LocalHomes {

@@ -305,6 +305,10 @@ impl LocalProxy for SimTable {
         self.registry.quiet.inquiries.answer(user, is_silent, now);
     }
 
+    fn has_clients(&self) -> bool {
+        self.has_sessions
+    }
+
     fn serves_tasks(&self) -> bool {
         self.deliveries.is_some()
     }

@@ -100,6 +100,7 @@ impl World {
         }
         self.check_promise(user, backend);
         self.check_side(user, backend);
+        self.check_mailbox(user, backend);
         let id = self.next_session;
         self.next_session += 1;
         let expire = u64::from(self.options.expire_secs) * SECOND;

@@ -39,6 +39,7 @@ mod registry;
 mod regressions;
 mod report;
 mod rng;
+mod rules;
 mod sessions;
 mod sick_proxy;
 mod size;

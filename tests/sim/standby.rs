@@ -95,7 +95,7 @@ impl World {
             .retain(|_, it| it.at.node != n || it.backend != backend);
     }
 
-    fn process(&mut self, n: usize) -> &mut Process {
+    pub fn process(&mut self, n: usize) -> &mut Process {
         self.nodes[n].process.as_mut().expect("it runs")
     }
 

@@ -96,6 +96,7 @@ impl World {
         self.drain(n);
         self.visit_lost(n);
         self.nodes[n].memory = Some(save(self, n));
+        let is_drained = self.is_drained(n);
         let old = self.nodes[n].process.as_mut().expect("it runs");
         let commands = old.ring.waiting_commands().to_vec();
         let drains = Arc::clone(&old.ring.snapshot().drains);
@@ -107,6 +108,7 @@ impl World {
         let lease_end = old.lease_end;
         let deliveries = old.table.deliveries.take();
         let votes = old.ring.saved_votes();
+        let rules = old.ring.rules_lines();
         let mut knowledge = old.ring.save_for_upgrade();
         if transferred == Transferred::WithoutGrants {
             knowledge.grants.leases.clear();
@@ -121,15 +123,19 @@ impl World {
             if let Some(votes) = votes {
                 new.ring.recall_votes(votes);
             }
-            new.ring.restore_commands(commands, false);
+            new.ring.restore_commands(commands, is_drained);
             if let Permission::Leased(until) = permission {
                 new.ring.restore_lease(until.unwrap_or_default());
                 new.lease_end = lease_end;
             }
+            new.ring.restore_rules(&rules, &mut new.table);
             if transferred != Transferred::Nothing {
                 new.ring.restore_knowledge(knowledge);
             }
         });
+        if is_drained {
+            self.set_drained(n, true);
+        }
         for ticket in tickets {
             let asked = self.asked.get_mut(&ticket).expect("it is not answered");
             asked.at = self.nodes[n].at(n);

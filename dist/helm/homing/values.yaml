@@ -115,6 +115,7 @@ networkPolicy:
   enabled: true
 
 # Further settings of docs/reference/settings.md, such as {brute_force: slow}. They override those of the chart.
+# A rollout of auth_default_domain and the like halts: see docs/guides/kubernetes.md, settings of the whole ring.
 settings: {}
 # Further tables of the configuration file, such as [[health_check]] or [[tag]], as TOML.
 extraConfig: ""

@@ -41,6 +41,7 @@ pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
     let verdict = daemon.verdict.younger_than(CONTINUITY, clock::mono());
     let evidence = ProxyEvidence {
         standing: standing(&facts, is_new),
+        awaits_rules: facts.ring.rules.obstacle.is_some(),
         is_witness: !serves_mail(&config) && !serves_dovecot,
         has_fencing: facts.ring.fencing.is_some(),
         outcomes: outcomes.rows(clock::mono()),
@@ -69,7 +70,7 @@ fn standing(facts: &Facts, is_new: bool) -> Standing {
         Standing::Fenced
     } else if !facts.ring.handshaked {
         Standing::Outside
-    } else if facts.has_left && !facts.serves_lookups {
+    } else if facts.has_left && !facts.serves_lookups || facts.ring.rules.obstacle.is_some() {
         Standing::Draining
     } else {
         Standing::Serving

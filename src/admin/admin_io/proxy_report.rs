@@ -93,6 +93,7 @@ fn state_word(facts: &Facts, connections: usize) -> &'static str {
         _ if facts.has_left => "draining",
         _ if !facts.ring.handshaked => ProxyState::STARTING,
         _ if facts.ring.is_fenced() => "fenced",
+        _ if facts.ring.rules.obstacle.is_some() => "waiting",
         _ => ProxyState::SERVING,
     }
 }

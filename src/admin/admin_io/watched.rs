@@ -5,7 +5,7 @@ use std::path::Path;
 
 use crate::DaemonHandles;
 use homing_api::verdict::{
-    self, CertificateUse, FailureKind, TlsCheckFailure, Watched, WatchedCertificate,
+    self, AliasesInForce, CertificateUse, FailureKind, TlsCheckFailure, Watched, WatchedCertificate,
 };
 use homing_core::availability::{CertificateDefect, CertificateWarning};
 use homing_core::ring::RingView;
@@ -23,6 +23,10 @@ pub(super) fn gather(daemon: &DaemonHandles, view: Option<&RingView>, is_new: bo
     let config = daemon.user_table.config().current();
     let mut watched = Watched {
         certificates: certificates(&daemon.mail.tls),
+        aliases: daemon.mail.aliases().map(|(digest, since)| AliasesInForce {
+            digest,
+            age: homing_os::clock::mono().duration_since(since).as_secs(),
+        }),
         ..Watched::default()
     };
     let for_clients = daemon.mail.tls.certificates.load();

@@ -6,6 +6,7 @@
 use super::call::{Answer, Call};
 use super::{App, overview};
 use homing_api::http::problem::{Fault, Problem};
+use homing_core::placement_rules::RulesGate;
 use homing_user_table::permit::Lapse;
 
 /// How far the process is. It never goes back.
@@ -26,8 +27,11 @@ impl App {
         let phase = *self.phase.lock();
         let permit = &self.daemon.user_table.permit;
         let is_fenced = permit.lapse() == Some(Lapse::Fence);
+        let is_waiting = self.daemon.user_table.snapshot().rules_gate == RulesGate::Blocked
+            || self.daemon.mail.presence.is_waiting();
         match phase {
             Phase::Starting | Phase::Serving if permit.is_excluded() => Some("refused"),
+            Phase::Starting | Phase::Serving if is_waiting => Some("waiting"),
             Phase::Starting => Some("starting"),
             Phase::Stopping => Some("stopping"),
             Phase::Serving if self.daemon.mail.presence.is_open() == Some(false) => Some("left"),

@@ -18,7 +18,7 @@ pub struct ProxyState {
     pub commit: String,
     /// When the proxy's process began, seconds since 1970.
     pub started: u64,
-    /// `serving`, `draining`, `drained`, `starting` or `fenced`.
+    /// `serving`, `draining`, `drained`, `starting`, `waiting` or `fenced`.
     pub state: String,
     /// Whether the proxy has listeners for mail clients. A witness has none.
     pub serves_mail: bool,

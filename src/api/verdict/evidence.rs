@@ -26,7 +26,7 @@ pub enum Standing {
     /// The proxy is in its ring.
     #[default]
     Serving,
-    /// An operator has closed the proxy's listeners. It still votes.
+    /// An operator has closed the proxy's listeners, or [`ProxyEvidence::awaits_rules`] has. It still votes.
     Draining,
     /// The process has just been started or upgraded, and is about to join its ring.
     Starting,
@@ -106,6 +106,8 @@ pub struct ProxyWarning {
 pub struct ProxyEvidence {
     /// Whether the proxy takes part in the tier.
     pub standing: Standing,
+    /// The proxy waits for other placement rules to end. Older releases could not read another [`Standing`].
+    pub awaits_rules: bool,
     /// The proxy has no listener for mail clients or for Dovecot's processes.
     pub is_witness: bool,
     /// The proxy serves only while it reaches a majority.

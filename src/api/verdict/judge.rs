@@ -7,7 +7,7 @@ use super::document::{Answer, Cause, Condition, Culprit, CulpritKind, Finding, V
 use super::evidence::TierEvidence;
 use super::outcomes::{FAILING_PER_SERVED, is_delivery, users_with};
 use super::symptom::{Place, Symptom};
-use super::{backends, certificates, outcomes, proxies, recovery, text, tls_checks};
+use super::{aliases, backends, certificates, outcomes, proxies, recovery, text, tls_checks};
 use homing_wire::outcomes::{HOLD, UserOutcome, UserSample};
 
 /// Most findings in a verdict. The conditions of backends and proxies are always complete.
@@ -30,6 +30,7 @@ pub fn judge(tier: &TierEvidence, previous: Option<&Verdict>) -> Option<Verdict>
     }
     symptoms.extend(certificates::symptoms(tier));
     symptoms.extend(recovery::symptoms(tier));
+    symptoms.extend(aliases::symptoms(tier));
     let worst = if is_total_outage(&symptoms, tier) {
         Answer::No
     } else {

@@ -7,12 +7,13 @@
 //! |---|---|
 //! | `evidence`, `watched` | what each proxy reports |
 //! | `outcomes`, `unproven`, `silence` | the rules for real logins and deliveries |
-//! | `backends`, `tls_checks`, `proxies`, `certificates` | the rules that need no clients |
+//! | `backends`, `tls_checks`, `proxies`, `certificates`, `aliases` | the rules that need no clients |
 //! | `recovery` | why health leaves a backend as it is |
 //! | `symptom` | what a rule finds at one backend or proxy |
 //! | `judge` | joins the symptoms |
 //! | `document`, `text` | the verdict as all views get it |
 
+mod aliases;
 mod backends;
 mod certificates;
 mod document;
@@ -37,5 +38,6 @@ pub use evidence::{
 pub use judge::judge;
 pub use silence::Pause;
 pub use watched::{
-    CertificateUse, CheckedService, FailureKind, TlsCheckFailure, Watched, WatchedCertificate,
+    AliasesInForce, CertificateUse, CheckedService, FailureKind, TlsCheckFailure, Watched,
+    WatchedCertificate,
 };

@@ -89,6 +89,16 @@ fn standing<'a>(
                 PROXIES,
             ))
         }
+        Standing::Draining if is_last && evidence.awaits_rules => {
+            let template = "no proxy accepts clients, and other placement rules hold back {}";
+            Some(Symptom::new(
+                place,
+                answer,
+                Cause::NoProxy,
+                template,
+                "homing config show",
+            ))
+        }
         Standing::Draining if is_last => {
             let template = "no proxy accepts clients after the drain of {}";
             Some(Symptom::new(

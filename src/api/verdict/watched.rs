@@ -20,6 +20,17 @@ pub struct Watched {
     pub unlisted_backends: Vec<BackendId>,
     /// What to do about silent voters that this proxy's configuration lacks.
     pub stale_voters: Option<String>,
+    /// The aliases by which this proxy places users. `None`: it serves no mail clients, or is too old to tell.
+    pub aliases: Option<AliasesInForce>,
+}
+
+/// The content of one proxy's `username_alias_file`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AliasesInForce {
+    /// Equal for files with the same aliases.
+    pub digest: u64,
+    /// For how many seconds the process has had these aliases.
+    pub age: u64,
 }
 
 impl Watched {

@@ -2,11 +2,14 @@
 
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
+use std::time::Duration;
 
-use crossbeam::channel::Sender;
+use crossbeam::channel::{Sender, bounded};
 
 use crate::ring_tls::Certificates;
 use homing_core::UserHash;
+use homing_core::pairs::Standbys;
+use homing_core::placement_rules::{ConfiguredRules, Refusal};
 use homing_core::ring::{
     Answer, Draining, Input, QueryEvent, Report, Request, RingView, Ticket, Whereabouts,
 };
@@ -15,7 +18,7 @@ use homing_os::mailbox::Mailbox;
 use homing_settings::Config;
 use homing_wire::audit::AuditEntry;
 use homing_wire::dns_name::DnsName;
-use homing_wire::ring::QueryId;
+use homing_wire::ring::{QueryId, RulesLine};
 use homing_wire::upgrade_state::{RingKnowledge, WaitingCommand};
 
 /// What the ring tells those who asked, by their tickets.
@@ -74,6 +77,10 @@ pub enum Message {
     Over(sessions::Answer),
     /// A reload has put this configuration in force, and has read its certificates for new connections.
     Reloaded(Arc<Config>, Option<Arc<Certificates>>),
+    /// Send whether the placement rules permit this.
+    CheckRules(Box<RulesQuestion>, Sender<Result<(), Refusal>>),
+    /// Send what the next process must know of the placement rules.
+    RulesLines(Sender<Vec<RulesLine>>),
     /// Send a line for the log.
     Summary(Sender<String>),
     /// Send the commands that are set aside for the next process.
@@ -90,4 +97,41 @@ pub enum Message {
     RingView(Sender<RingView>),
     /// The process ends: say goodbye.
     Leave,
+}
+
+/// A step that the placement rules of other proxies may forbid.
+pub enum RulesQuestion {
+    /// A reload or an upgrade would put these settings in force.
+    Change(ConfiguredRules, Standbys),
+    /// The proxy would accept clients again. If it may, the ring counts it as resumed before it answers.
+    Resume,
+}
+
+/// Why the step of a [`RulesQuestion`] is not taken.
+#[derive(Debug, thiserror::Error)]
+pub enum RulesError {
+    /// The ring has refused it.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    /// The ring thread has not answered.
+    #[error(
+        "the thread of the ring is too busy to compare the settings of the whole ring: try again"
+    )]
+    RingBusy,
+}
+
+impl RulesQuestion {
+    /// A turn of the ring thread takes milliseconds, and asks no other proxy for this.
+    const LIMIT: Duration = Duration::from_secs(2);
+
+    /// Waits for the answer of the ring thread.
+    ///
+    /// # Errors
+    /// [`RulesError`].
+    pub fn ask(self, ring: &Mailbox<Message>) -> Result<(), RulesError> {
+        let (sender, receiver) = bounded(1);
+        ring.send(Message::CheckRules(Box::new(self), sender));
+        let answer = receiver.recv_timeout(Self::LIMIT);
+        Ok(answer.map_err(|_| RulesError::RingBusy)??)
+    }
 }

@@ -19,7 +19,7 @@ use homing_proxy::MailProxy;
 use homing_settings::{Config, TagSettings};
 use homing_user_table::UserTable;
 use homing_wire::audit::AuditEntry;
-use homing_wire::ring::MemberId;
+use homing_wire::ring::{MemberId, RulesLine};
 use homing_wire::upgrade_state::WaitingCommand;
 use homing_wire::words::counted;
 
@@ -187,6 +187,11 @@ impl Driver {
         self.ring.restore_commands(commands, has_left);
     }
 
+    /// Takes what the old process knew of placement rules, behind [`Driver::restore`].
+    pub fn restore_rules(&mut self, lines: &[RulesLine]) {
+        self.ring.restore_rules(lines, &mut self.table);
+    }
+
     /// The log names a command as the cause of the sessions that it ends.
     fn note_command(&self, entry: &AuditEntry, elsewhere: Option<MemberId>) {
         let mail = &self.table.mail;
@@ -330,6 +335,7 @@ impl Machine for Driver {
     fn reloaded(&mut self, config: &Config, certificates: Option<Arc<Certificates>>) {
         self.ring.set_limits(limits(config));
         self.ring.set_standbys(standbys(config));
+        self.ring.set_rules(config.placement_rules());
         self.certificates = certificates;
     }
 

@@ -17,10 +17,11 @@ use super::tcp::RingSocket;
 use super::{Driver, LOST_PER_TURN, Machine, RingIo};
 use crate::dns::MemberNames;
 use crate::messages::health::{self, HealthHandle};
-use crate::messages::ring::{Message, Replies, Reply};
+use crate::messages::ring::{Message, Replies, Reply, RulesQuestion};
 use crate::ring_history::RingHistory;
 use crate::state::{SavedUsers, VoteKeeper};
 use homing_core::Mono;
+use homing_core::placement_rules::Refusal;
 use homing_core::ring::{Input, QueryInput, Request, RingView, Ticket, TierCommand};
 use homing_core::users::SHARDS;
 use homing_dovecot::cores::Cores;
@@ -34,7 +35,8 @@ use homing_proxy::MailProxy;
 use homing_settings::bound_listener::{BoundListener, Service};
 use homing_user_table::notes::Notes;
 use homing_wire::audit::AuditEntry;
-use homing_wire::ring::SavedVotes;
+use homing_wire::ring::{RulesLine, SavedVotes};
+use homing_wire::upgrade::Feature;
 use homing_wire::upgrade_state::StoredEvent;
 use homing_wire::upgrade_state::{
     RawSection, RingKnowledge, SectionWriter, Stage, Transfer, WaitingCommand,
@@ -80,6 +82,8 @@ pub struct RingThread {
     history: Arc<RingHistory>,
     /// Set by [`RingThread::leave_for_upgrade`], unless the thread has panicked.
     knowledge: RefCell<Option<RingKnowledge>>,
+    /// Set by [`RingThread::fetch_rules`].
+    rules: RefCell<Vec<RulesLine>>,
 }
 
 /// What the ring thread of the old process knew.
@@ -91,6 +95,8 @@ pub struct RestoredRing {
     events: Vec<StoredEvent>,
     /// A named proxy's votes, which are final only after the commit.
     pub votes: Option<SavedVotes>,
+    /// The placement rules of all proxies. Sent before the commit, and not by older programs.
+    pub rules: Vec<RulesLine>,
 }
 
 impl Transfer for RingThread {
@@ -98,6 +104,9 @@ impl Transfer for RingThread {
     const STAGES: &'static [Stage] = &[Stage::Paused, Stage::Committed];
 
     fn save(&self, writer: &mut SectionWriter<'_>) {
+        if writer.stage == Stage::Paused && writer.peer.has(Feature::Rules) {
+            writer.write(&*self.rules.borrow());
+        }
         if writer.stage == Stage::Committed {
             let (events, _) = self.history.lock().events(0);
             writer.write(&Vec::from_iter(events.into_iter().map(StoredEvent::from)));
@@ -115,6 +124,7 @@ impl Transfer for RingThread {
         section.read_with(|knowledge| restored.knowledge = Some(knowledge))
             || section.read_with(|votes| restored.votes = Some(votes))
             || section.read_with(|events| restored.events = events)
+            || section.read_with(|rules| restored.rules = rules)
     }
 }
 
@@ -191,6 +201,7 @@ impl RingThread {
             votes,
             history: setup.ring_history,
             knowledge: RefCell::default(),
+            rules: RefCell::default(),
         })
     }
 
@@ -221,6 +232,15 @@ impl RingThread {
         let (sender, receiver) = bounded(1);
         self.mailbox.send(Message::WaitingCommands(sender));
         receiver.recv_timeout(SUMMARY_LIMIT).ok()
+    }
+
+    /// Keeps what the machine knows of placement rules for [`Stage::Paused`]. `None`: the thread does not answer.
+    pub fn fetch_rules(&self) -> Option<()> {
+        let (sender, receiver) = bounded(1);
+        self.mailbox.send(Message::RulesLines(sender));
+        self.rules
+            .replace(receiver.recv_timeout(SUMMARY_LIMIT).ok()?);
+        Some(())
     }
 
     /// Gives the machine what the old process has sent after the commit. Call it before feeding [`Input::Start`].
@@ -359,6 +379,12 @@ impl<M: Machine> RingIo<M> {
                 Message::WaitingCommands(sender) => {
                     let _ = sender.try_send(self.machine.ring().waiting_commands().to_vec());
                 }
+                Message::CheckRules(question, sender) => {
+                    let _ = sender.try_send(self.check_rules(&question));
+                }
+                Message::RulesLines(sender) => {
+                    let _ = sender.try_send(self.machine.ring().rules_lines());
+                }
                 Message::RestoreKnowledge(knowledge) => {
                     self.machine.ring_mut().restore_knowledge(*knowledge)
                 }
@@ -376,6 +402,21 @@ impl<M: Machine> RingIo<M> {
             }
         }
         self.request(&mut requests);
+    }
+
+    fn check_rules(&mut self, question: &RulesQuestion) -> Result<(), Refusal> {
+        self.handle(Input::Rules);
+        match question {
+            RulesQuestion::Change(rules, standbys) => {
+                self.machine.ring().check_rules(rules, standbys)
+            }
+            RulesQuestion::Resume => {
+                self.machine.ring().check_resume()?;
+                // With fencing logins must be held before the ports open.
+                self.handle(Input::HasLeft(false));
+                Ok(())
+            }
+        }
     }
 
     fn view(&self) -> RingView {

@@ -87,6 +87,10 @@ impl LocalProxy for SharedTable {
         self.mail.registry.quiet_inquiry_answered(user, is_silent);
     }
 
+    fn has_clients(&self) -> bool {
+        self.mail.has_clients()
+    }
+
     fn serves_tasks(&self) -> bool {
         self.mail.serves_tasks()
     }

@@ -99,7 +99,7 @@ impl Ring {
             split: view.split.clone(),
             vote_obstacle: view.vote_obstacle,
             overdue_moves: view.overdue_moves,
-            other_placement: view.other_placement,
+            rules: view.rules.clone(),
             ..own
         }
     }
@@ -194,7 +194,7 @@ mod tests {
             split: Default::default(),
             vote_obstacle: None,
             overdue_moves: 0,
-            other_placement: None,
+            rules: Default::default(),
             other_standbys: None,
             me: id(1),
             proxies: (1..=5).map(id).collect(),

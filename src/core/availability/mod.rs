@@ -20,11 +20,10 @@ mod unreachable;
 
 use std::fmt;
 
-use crate::ring::{FencingStatus, Setting, VoteObstacle};
+use crate::ring::{FencingStatus, RulesStatus, VoteObstacle};
 use crate::split::Split;
 use crate::wording::Wording;
 use homing_wire::admin::topic::{HEARD, MAP_REFUSED, SUSPENSIONS};
-use homing_wire::ring::MemberId;
 
 use crate::Mono;
 use crate::failures::Recent;
@@ -119,8 +118,8 @@ pub struct Ring {
     pub vote_obstacle: Option<VoteObstacle>,
     /// Users whose moves have waited for the other proxies for more than [`LONG_WAIT`].
     pub overdue_moves: usize,
-    /// A neighbour that places users differently, and the setting that differs.
-    pub other_placement: Option<(MemberId, Setting)>,
+    /// How the placement rules of other proxies differ.
+    pub rules: RulesStatus,
 }
 
 /// The facts from which availability is judged.
@@ -168,7 +167,7 @@ impl Facts {
         let ring = &self.ring;
         let homes = self.homes.objections().into_iter();
         split::objections(ring, Wording::Released)
-            .chain(ring.other_placement.map(placement::objection))
+            .chain(placement::objection(&ring.rules))
             .chain(self.fence_command.objections())
             .chain(ring.fencing.as_ref().and_then(unfenced::objection))
             .chain(self.locators.iter().cloned())
@@ -243,7 +242,7 @@ pub fn judge_in(facts: &Facts, wording: Wording) -> Availability {
     let ring = tier::own_absence(facts).into_iter().chain(ring);
     let unreachable = facts.unreachable.iter();
     let mut objections: Vec<Objection> = ring
-        .chain(facts.ring.other_placement.map(placement::objection))
+        .chain(placement::objection(&facts.ring.rules))
         .chain(facts.fence_command.objections())
         .chain(facts.ring.fencing.as_ref().and_then(unfenced::objection))
         .chain(facts.full_backends.iter().cloned())
@@ -449,6 +448,7 @@ fn of_tag(tag: &Tag, worst: CanLogIn) -> Option<Objection> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use homing_wire::ring::MemberId;
 
     fn tag(name: &str, [backends, taking, passing]: [u32; 3], [stuck, users]: [u64; 2]) -> Tag {
         Tag {

@@ -1,15 +1,21 @@
-//! Proxies whose settings place one user differently.
+//! Proxies whose placement rules differ.
 
 use super::{CanLogIn, Objection};
-use crate::ring::Setting;
-use homing_wire::ring::MemberId;
+use crate::placement_rules::RulesEvent;
+use crate::ring::RulesStatus;
 
-/// A warning: everybody can log in, but a user may be on two backends.
-pub(super) fn objection((neighbour, setting): (MemberId, Setting)) -> Objection {
-    let key = setting.key();
-    Objection {
-        everybody: CanLogIn::Yes,
-        text: format!("{key} differs from proxy {neighbour}: a user can be on two backends"),
+/// Why this proxy waits, or a warning: everybody can log in, but a user may be on two backends.
+pub(super) fn objection(status: &RulesStatus) -> Option<Objection> {
+    let (everybody, event) = match status.obstacle.clone() {
+        Some(obstacle) => (CanLogIn::No, RulesEvent::Waits(obstacle)),
+        None => {
+            let difference = status.differences.first()?.clone();
+            (CanLogIn::Yes, RulesEvent::Differs(difference))
+        }
+    };
+    Some(Objection {
+        everybody,
+        text: event.to_string(),
         look: "homing config show",
-    }
+    })
 }

@@ -37,6 +37,7 @@ fn lab() -> Snapshot {
         alone: true,
         tell: false,
         asks: false,
+        rules_gate: Default::default(),
         ring_min_version: 2,
         expiry: Expiry::new(30),
         username_hash: Arc::new(Template::parse("%Lu", &|_| None).unwrap()),

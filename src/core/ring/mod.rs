@@ -19,6 +19,7 @@
 //! | `users` | lines about users |
 //! | `moves` | users who change their backend |
 //! | `records`, `standbys` | suspensions, bans, home records and user maps; failovers of whole tags |
+//! | `rules` | the settings by which each proxy places users, and whether this one may serve by its own |
 //! | `locators` | the addresses of named backends |
 //! | `commands`, `drains` | operators' commands that wait; backends that are emptied gradually |
 //! | `queries` | operators' questions to all proxies |
@@ -58,6 +59,7 @@ mod queries;
 mod records;
 mod rejoin;
 mod report;
+mod rules;
 mod standbys;
 #[cfg(test)]
 mod tests;
@@ -75,11 +77,11 @@ pub use driver::{
     Answer, Asker, Change, CommandError, ConnId, Event, FailbackError, FailoverRequest, Flush,
     FlushResult, Graceful, HomesEvent, Input, Kick, Level, Limits, LocalProxy, LocalTask,
     LocatorEvent, Notice, Now, Output, Permission, Promote, QueryEvent, QueryInput, Request,
-    RequestError, Resolved, Setting, Staying, Table, TagEvent, Ticket, TierCommand, Tls,
-    VoteObstacle,
+    RequestError, Resolved, Staying, Table, TagEvent, Ticket, TierCommand, Tls, VoteObstacle,
 };
 pub use leases::{FencingStatus, RETRANSMIT};
 pub use locators::stored_locators;
+pub use rules::RulesStatus;
 pub use upgrade::{CommandsToTransfer, RecordsToTransfer, RestoredRecords};
 pub use views::{Report, RingView, Whereabouts};
 
@@ -94,6 +96,7 @@ use mesh::Mesh;
 use moves::UserMoves;
 use queries::Queries;
 use records::{HomeRounds, LoginNewsRelay, RecordKeeper};
+use rules::RulesKeeper;
 use standbys::{Failovers, Promotions};
 use tier::{TierState, settings};
 use users::{Feed, UserLines};
@@ -117,6 +120,8 @@ pub struct Ring {
     promotions: Promotions,
     locators: LocatorKeeper,
     login_news: LoginNewsRelay,
+    /// `None`: before [`Ring::enable_rules`], and when the next process speaks for this proxy.
+    rules: Option<RulesKeeper>,
     queries: Queries,
     queue: CommandQueue,
     replies: Replies,
@@ -168,6 +173,7 @@ impl Ring {
             promotions: Promotions::default(),
             locators: LocatorKeeper::new(now.mono),
             login_news: LoginNewsRelay::default(),
+            rules: None,
             queries: Queries::default(),
             queue: CommandQueue::default(),
             replies: Replies::default(),
@@ -310,7 +316,11 @@ impl Ring {
             Input::RecordsSaved(version) => tier.change_records().set_saved(version),
             Input::HomesSaved(version) => tier.change_home_records().set_saved(version),
             Input::VotesSaved(serial) => self.votes.note_saved(serial),
-            Input::HasLeft(has_left) => self.roll_calls.set_has_left(has_left),
+            Input::HasLeft(has_left) => {
+                self.roll_calls.set_has_left(has_left);
+                self.request_rules_review();
+            }
+            Input::Rules => self.request_rules_review(),
             Input::Stalled(time) => self.stalled(Duration::from_nanos(time), table),
             // It has counted before the lease was checked.
             Input::Suspended(_) => {}
@@ -320,6 +330,9 @@ impl Ring {
             Input::Hurry => self.hurry(),
             Input::Leave => {
                 self.is_leaving = true;
+                if let Some(rules) = &mut self.rules {
+                    rules.stop(tier);
+                }
                 tier.mesh.leave();
             }
         }

@@ -7,7 +7,7 @@ use super::Ring;
 use super::drains::Draining;
 use super::driver::{ConnId, Now, Table};
 use super::mesh::{Mesh, PeerConnection};
-use super::tier::settings::{other_placement, other_standbys};
+use super::tier::settings::other_standbys;
 use super::views::{Report, RingView, Whereabouts};
 use crate::availability::LONG_WAIT;
 use crate::members::Member;
@@ -70,7 +70,11 @@ impl Ring {
             split: self.split(),
             vote_obstacle: self.votes.obstacle(mesh).filter(|_| needs_vote),
             overdue_moves: self.moves.held_longer_than(LONG_WAIT, mesh.now().mono),
-            other_placement: other_placement(&self.tier),
+            rules: self
+                .rules
+                .as_ref()
+                .map(|rules| rules.status().clone())
+                .unwrap_or_default(),
             other_standbys: other_standbys(&self.tier),
             drained: self.tier.drains().backends().collect(),
             names: named.collect(),

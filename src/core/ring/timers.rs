@@ -39,6 +39,8 @@ pub(crate) enum Timer {
     CompareMaps,
     /// Look for sessions of suspended users.
     SuspendedSessions,
+    /// Repeat our placement rules, or look whether a drain has ended the last client.
+    Rules,
     /// Forget expired bans.
     Bans,
     /// Check whether the change of a locator is over.

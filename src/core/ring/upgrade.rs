@@ -136,6 +136,7 @@ impl Ring {
             queue,
             ballots,
             failovers,
+            rules,
             // Saved before the commit, by `CommandsToTransfer` and `RecordsToTransfer`.
             interrupted: _,
             graceful: _,
@@ -159,6 +160,8 @@ impl Ring {
             is_excluded: _,
             is_leaving: _,
         } = self;
+        // The next process has got `Ring::rules_lines`. The others must not hear that this proxy stops.
+        *rules = None;
         let mesh = &mut tier.mesh;
         replies.fail_all(queue.take_pending(), RequestError::TimedOut, mesh);
         replies.fail_all(ballots.give_up(), CommandError::VotersUndecided, mesh);

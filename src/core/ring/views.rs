@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use super::drains::Draining;
-use super::driver::{Setting, VoteObstacle};
+use super::driver::VoteObstacle;
 use super::leases::FencingStatus;
+use super::rules::RulesStatus;
 use crate::moves::Moving;
 use crate::split::Split;
 use crate::users::Entry;
@@ -63,8 +64,8 @@ pub struct RingView {
     pub vote_obstacle: Option<VoteObstacle>,
     /// Users whose moves have been held for more than [`crate::availability::LONG_WAIT`].
     pub overdue_moves: usize,
-    /// A neighbour that places users differently, and the setting that differs.
-    pub other_placement: Option<(MemberId, Setting)>,
+    /// How the placement rules of other proxies differ.
+    pub rules: RulesStatus,
     /// A neighbour whose `standby` settings differ.
     pub other_standbys: Option<MemberId>,
     /// Backends whose drain is under way or done, and was not cancelled.

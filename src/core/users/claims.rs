@@ -1,6 +1,7 @@
 //! Logins through Homing's own proxy: which backend gets the password, and whether the user may stay there.
 
 use super::{Decision, Entry};
+use crate::placement_rules::RulesGate;
 use crate::snapshot::Snapshot;
 use crate::{DelayReason, UserKey};
 use homing_wire::identity::BackendId;
@@ -37,6 +38,7 @@ impl Home {
 fn doubt(known: Option<&Entry>, snapshot: &Snapshot) -> Option<DelayReason> {
     match known {
         Some(entry) if entry.is_killing() => Some(DelayReason::Killing),
+        _ if snapshot.rules_gate != RulesGate::Open => Some(DelayReason::NotHandshaked),
         // A joining proxy knows only what a complete ring has told it.
         Some(entry) if !snapshot.handshaked => {
             (!snapshot.asks || entry.is_remembered()).then_some(DelayReason::NotHandshaked)

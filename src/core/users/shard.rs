@@ -2,6 +2,7 @@
 //! by a session, or grows old.
 
 use super::{Entry, Table};
+use crate::placement_rules::RulesGate;
 use crate::snapshot::Snapshot;
 use crate::{BackendSlot, DelayReason, Refusal, UserHash, UserKey, Via, Wall};
 
@@ -122,6 +123,9 @@ impl Shard {
         snapshot: &Snapshot,
         admit: impl FnOnce() -> Result<(), Refusal>,
     ) -> Login {
+        if snapshot.rules_gate != RulesGate::Open {
+            return Login::wait(DelayReason::NotHandshaked);
+        }
         if !snapshot.handshaked {
             return self.ask(via, key, now, snapshot);
         }

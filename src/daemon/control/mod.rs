@@ -16,6 +16,7 @@
 //! | `reload` | the configuration is read again |
 //! | `renewals` | secrets are read again when their links have been switched |
 //! | `periodic` | expiry, the state for Dovecot's master, the watchdog |
+//! | `placement_rules` | the ring is asked before they change; mail ports close while they differ |
 //! | `predecessor` | logins wait for a process that is still stopping |
 //! | `mail_clients` | mail clients are let go at an orderly end |
 //! | `ready` | systemd and `/readyz` hear that logins are answered |
@@ -31,6 +32,7 @@ mod expiry;
 mod listening;
 mod mail_clients;
 mod periodic;
+mod placement_rules;
 mod predecessor;
 mod ready;
 mod reload;
@@ -474,6 +476,7 @@ async fn look_after(
     shared.dns.borrow_mut().watch_members(&shared.member_names);
     begin(predecessor::admit_logins(Rc::clone(&shared)));
     begin(default_admin::make_later(Rc::clone(&shared), is_upgrade));
+    begin(placement_rules::watch(Rc::clone(&shared)));
     begin(ready::end_start(Rc::clone(&shared)));
     begin(sweep(Rc::clone(&shared)));
     if shared.own.host_limits.connection_limit() > 0 {

@@ -7,6 +7,7 @@ use super::Shared;
 use crate::systemd;
 use crate::tasks::sleep;
 use homing_admin::http_io::Phase;
+use homing_core::placement_rules::RulesGate;
 use homing_os::clock;
 
 /// A ring that has not come together by then is no reason to fail a start, which systemd would after 90 s.
@@ -49,6 +50,8 @@ pub(super) async fn end_start(shared: Rc<Shared>) {
 impl Shared {
     fn answers(&self) -> bool {
         let snapshot = self.lookups.user_table().snapshot();
-        self.stop.get() || snapshot.handshaked || snapshot.asks
+        let is_in_ring = snapshot.handshaked || snapshot.asks;
+        // A proxy that waits for other rules to end has started. `/readyz` fails meanwhile.
+        self.stop.get() || is_in_ring && snapshot.rules_gate != RulesGate::Pending
     }
 }

@@ -77,9 +77,10 @@ impl Shared {
         })?;
         let current = self.lookups.user_table().config().current();
         if let Ok(loaded) = &read {
-            let suites = self
-                .mail
-                .check_suites(&loaded.settings.clone().in_place_of(&current));
+            let new = loaded.settings.clone().in_place_of(&current);
+            self.check_rules(&new)
+                .map_err(|error| logged(format!("reload: {error}; nothing was changed")))?;
+            let suites = self.mail.check_suites(&new);
             suites.map_err(|error| logged(format!("reload: {error}; nothing was changed")))?;
         }
         let backends = read

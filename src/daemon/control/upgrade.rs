@@ -72,6 +72,13 @@ pub(super) enum UpgradeError {
     NoFallback,
     #[error("cannot copy the socket of the keeper process: {0}")]
     KeeperSocket(std::io::Error),
+    #[error(
+        "the older program would not wait for the other proxies: correct the settings of the whole ring first, as \
+         `homing status` says"
+    )]
+    OlderWouldServe,
+    #[error(transparent)]
+    Rules(#[from] homing_cluster::messages::ring::RulesError),
     #[error(transparent)]
     Listeners(#[from] KeeperError),
     #[error(transparent)]
@@ -137,15 +144,11 @@ impl Shared {
         tracing::info!("upgrade: starting the new process from {path}");
         // Nothing can be done when systemd does not listen.
         let _ = systemd::notify("STATUS=upgrade: starting the new process");
-        // The new process has no old map to compare the file with.
-        if self.user_map.status().digest.is_some() {
-            let (_, map) = self
-                .read_again(reload, source)
-                .await
-                .map_err(UpgradeError::Thread)?;
-            map.map_err(UpgradeError::UserMap)?;
-        }
+        self.check_files(reload, source).await?;
         let mut next = self.start(how, source).await?;
+        if self.own.presence.is_waiting() && !next.features().has(Feature::Rules) {
+            return Err(UpgradeError::OlderWouldServe);
+        }
         match next.features().has(Feature::Sections) {
             // Waiting commands begin no further move or kick.
             true => self.ring.feed(Input::Upgrading(true)),
@@ -191,6 +194,37 @@ impl Shared {
         })
     }
 
+    /// What the new process cannot check: it has no old map to compare the file with, and is in no ring yet.
+    async fn check_files(
+        &self,
+        reload: &Reload,
+        source: &mut ControlSource,
+    ) -> Result<(), UpgradeError> {
+        let has_map = self.user_map.status().digest.is_some();
+        let is_in_ring = self
+            .lookups
+            .user_table()
+            .config()
+            .load()
+            .own_member
+            .is_some();
+        if !has_map && !is_in_ring {
+            return Ok(());
+        }
+        let (read, map) = self
+            .read_again(reload, source)
+            .await
+            .map_err(UpgradeError::Thread)?;
+        if has_map {
+            map.map_err(UpgradeError::UserMap)?;
+        }
+        // The new program judges a file that this one cannot read.
+        if let Ok(loaded) = read {
+            self.check_rules(&loaded.settings)?;
+        }
+        Ok(())
+    }
+
     async fn start(
         &self,
         how: &Succession,
@@ -225,6 +259,7 @@ impl Shared {
         // When the ring has answered this, all earlier commands are carried out.
         let commands = self.ring.waiting_commands().ok_or(UpgradeError::RingBusy)?;
         self.waiting_commands.replace(CommandsToTransfer(commands));
+        self.ring.fetch_rules().ok_or(UpgradeError::RingBusy)?;
         let state = match &self.keep {
             Some(keep) => Some(keep.rest().ok_or(UpgradeError::StateBusy)?),
             None => None,

@@ -143,6 +143,7 @@ pub(super) fn direct(
         let has_left = restored.mail.leave.is_some() && mail.is_some();
         let commands = take(&mut restored.commands);
         driver.restore(lease_end, &restored.records, commands, has_left);
+        driver.restore_rules(&restored.ring.rules);
     }
     let control = Control {
         origin,

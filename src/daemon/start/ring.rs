@@ -95,6 +95,7 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
     if settings.director_fencing {
         ring.enable_fencing();
     }
+    ring.enable_rules(settings.placement_rules());
     if let Some(votes) = before.votes {
         ring.recall_votes(votes);
     }

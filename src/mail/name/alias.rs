@@ -47,6 +47,7 @@ pub struct Aliases {
     /// The target of each alias, by [`folded`]. `@example.org` stands for all names of a domain.
     targets: BTreeMap<Box<[u8]>, Box<[u8]>>,
     ignored: Vec<AliasLineFault>,
+    digest: u64,
 }
 
 impl Aliases {
@@ -82,7 +83,26 @@ impl Aliases {
                 .ok_or(fault(FaultKind::Circle))?;
         }
         aliases.ignored.sort_by_key(|it| it.line);
+        aliases.digest = aliases.compute_digest();
         Ok(aliases)
+    }
+
+    /// Equal for files that differ only in order, comments or notation. 0 without aliases.
+    pub fn digest(&self) -> u64 {
+        self.digest
+    }
+
+    /// FNV-1a over the FNV-1a of each pair. Other releases compare it, so it must never change.
+    fn compute_digest(&self) -> u64 {
+        const BASIS: u64 = 0xcbf2_9ce4_8422_2325;
+        const PRIME: u64 = 0x0100_0000_01b3;
+        let hashes = self.targets.iter().map(|(alias, target)| {
+            let bytes = alias.iter().chain(b" ").chain(target).chain(b"\n");
+            bytes.fold(BASIS, |hash, &byte| {
+                (hash ^ u64::from(byte)).wrapping_mul(PRIME)
+            })
+        });
+        hashes.fold(0, |digest, hash| (digest ^ hash).wrapping_mul(PRIME))
     }
 
     /// Takes one line, and returns its alias.

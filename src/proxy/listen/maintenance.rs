@@ -1,6 +1,8 @@
 //! An operator takes this proxy out of its tier for a while: nobody listens any more, so that load balancers send
-//! clients elsewhere, and sessions may end meanwhile.
+//! clients elsewhere, and sessions may end meanwhile. The ports also close while the proxy waits for other placement
+//! rules to end.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
@@ -16,8 +18,12 @@ use homing_wire::upgrade_state::{Leave, RawSection, SectionWriter, Transfer};
 #[derive(Default)]
 pub struct Maintenance {
     listeners: OnceLock<Arc<Listeners>>,
-    /// When the last `leave` ends the last sessions.
+    /// When the last `leave` ends the last sessions. The lock is held while the listeners change.
     until: Mutex<Option<Mono>>,
+    /// An operator has closed the listeners.
+    has_left: AtomicBool,
+    /// The proxy waits for other placement rules to end.
+    is_waiting: AtomicBool,
 }
 
 impl Maintenance {
@@ -37,7 +43,7 @@ impl Maintenance {
                 let end = |seconds| clock::mono().after(u64::from(seconds) * Mono::SECOND);
                 self.close(listeners, within.map(end))
             }
-            Presence::Join => listeners.reopen(),
+            Presence::Join => self.reopen(listeners),
         };
         match done {
             Ok(()) => Reply::Ok,
@@ -62,13 +68,52 @@ impl Maintenance {
     }
 
     fn close(&self, listeners: &Listeners, until: Option<Mono>) -> std::io::Result<()> {
-        *self.until.lock() = until;
-        listeners.close(until.map(ending))
+        let mut last = self.until.lock();
+        *last = until;
+        let closed = listeners.close(until.map(ending));
+        self.has_left
+            .store(!listeners.are_open(), Ordering::Relaxed);
+        closed
     }
 
-    /// Whether mail clients are accepted; `None`: there is no mail proxy.
+    fn reopen(&self, listeners: &Listeners) -> std::io::Result<()> {
+        let _changing = self.until.lock();
+        if !self.is_waiting() {
+            listeners.reopen()?;
+        }
+        self.has_left.store(false, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Closes the listeners while the proxy waits for other placement rules to end, and opens them afterwards unless an
+    /// operator has closed them. After a failure the next call tries again.
+    pub fn set_waiting(&self, is_waiting: bool) {
+        if self.is_waiting() == is_waiting {
+            return;
+        }
+        let _changing = self.until.lock();
+        let changed = match self.listeners.get() {
+            // A connection keeps the rules with which it came, so none may stay until they are corrected.
+            Some(listeners) if is_waiting => listeners.close(Some(ending(clock::mono()))),
+            Some(listeners) if !self.has_left.load(Ordering::Relaxed) => listeners.reopen(),
+            _ => Ok(()),
+        };
+        match changed {
+            Ok(()) => self.is_waiting.store(is_waiting, Ordering::Relaxed),
+            Err(error) => tracing::error!("the mail proxy's listeners: {error}"),
+        }
+    }
+
+    /// See [`Maintenance::set_waiting`].
+    pub fn is_waiting(&self) -> bool {
+        self.is_waiting.load(Ordering::Relaxed)
+    }
+
+    /// Whether operators let the proxy accept mail clients; `None`: there is no mail proxy.
     pub fn is_open(&self) -> Option<bool> {
-        self.listeners.get().map(|it| it.are_open())
+        self.listeners
+            .get()
+            .map(|_| !self.has_left.load(Ordering::Relaxed))
     }
 
     /// Whether clients still wait for their greeting after the start, until backends have said what they offer.

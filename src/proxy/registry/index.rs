@@ -139,6 +139,8 @@ pub(crate) struct Naming {
     pub rules: Rules,
     /// Counts the changes of the rules.
     pub version: u32,
+    /// When the rules last changed.
+    pub since: Mono,
     /// The template for user hashes. `None`: there is no mail proxy.
     template: Option<Arc<Template>>,
 }
@@ -255,6 +257,7 @@ impl SessionIndex {
         let naming = Arc::new(Naming {
             rules,
             version: old.version + 1,
+            since: clock::mono(),
             template: Some(Arc::clone(template)),
         });
         self.naming.store(Arc::clone(&naming));

@@ -233,6 +233,10 @@ impl Worker {
         }
         self.admit();
         self.count();
+        if matches!(self.state, ServiceState::OutOfTier { .. }) {
+            // The ring waits for the last client.
+            self.publish_load();
+        }
         Ok(())
     }
 
@@ -304,7 +308,11 @@ impl Worker {
                 return self.accepted(number, fd, now);
             }
             Event::Refused(error) => return self.cannot_accept(&error, now),
-            Event::Unlistened(number) => return self.listeners.remove(number),
+            Event::Unlistened(number) => {
+                // A drain must find the last client that was accepted.
+                self.publish_load();
+                return self.listeners.remove(number);
+            }
             Event::Connected(token)
             | Event::Received(token)
             | Event::Readable(token)
@@ -429,6 +437,11 @@ impl Worker {
                 thread.checks.prepare(service, &mut *thread.io, now);
             }
         }
+        self.publish_load();
+    }
+
+    fn publish_load(&self) {
+        let thread = &self.thread;
         let (buffers, buffer_limit) = thread.budget.usage();
         let load = ThreadLoad {
             connections: self.conns.len() + self.routed.connections(),

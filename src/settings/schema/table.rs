@@ -1,6 +1,7 @@
 //! What a declaration in `config` expands to. The loader, its messages, reloads, the import and the settings reference
 //! all work from these rows.
 
+use crate::tier::placement_rules::{RuleScope, RuleSpec};
 use homing_mail::Protocol;
 
 pub use super::keys::{HEALTH_KEYS, LISTENER_KEYS, ListenerKey, TAG_KEYS};
@@ -153,6 +154,8 @@ pub struct Spec {
     is_per_protocol: bool,
     /// A `[[tag]]` table may have the setting too.
     pub(crate) is_per_tag: bool,
+    /// See [`Spec::placement_rule`].
+    pub(crate) rule: Option<RuleSpec>,
     /// The protocol of a row that [`Spec::port_per_protocol`] has made.
     pub(crate) protocol: Option<Protocol>,
     set: Setter,
@@ -188,6 +191,7 @@ impl Spec {
             accepted: T::ACCEPTED,
             is_per_protocol: false,
             is_per_tag: false,
+            rule: None,
             protocol: None,
             set,
             show,
@@ -238,6 +242,21 @@ impl Spec {
     pub(crate) const fn per_tag(mut self) -> Spec {
         self.is_per_tag = true;
         self
+    }
+
+    /// Marks a setting that decides on which backend a user is. The ring compares it by `meaning`.
+    pub(crate) const fn placement_rule(
+        mut self,
+        scope: RuleScope,
+        meaning: fn(&Config) -> u32,
+    ) -> Spec {
+        self.rule = Some(RuleSpec { scope, meaning });
+        self
+    }
+
+    /// Whether a proxy does not begin to serve with another value than a proxy that serves.
+    pub fn is_placement_rule(&self) -> bool {
+        self.rule.is_some()
     }
 
     /// The rows of [`TABLE`] for this declaration. It runs once, so the texts may leak.

@@ -11,6 +11,7 @@
 //! | `health` | the `[[health_check]]` tables |
 //! | `witness_checks` | the default checks that a witness takes from the proxies |
 //! | `named_backends` | `name:` and `srv:` among the backends |
+//! | `placement_rules` | the settings that decide on which backend a user is |
 //! | `tags` | the `[[tag]]` tables |
 //! | `user_map` | where the homes of users are written |
 
@@ -20,6 +21,7 @@ pub(crate) mod lookups;
 pub(crate) mod named_backends;
 pub(crate) mod named_proxies;
 pub mod network;
+pub(crate) mod placement_rules;
 pub(crate) mod server_address;
 pub(crate) mod servers;
 pub(crate) mod tags;

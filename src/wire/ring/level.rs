@@ -16,11 +16,13 @@ pub enum RingLevel {
     V8 = 8,
     /// Names and home records.
     V12 = 12,
+    /// Placement rules.
+    V16 = 16,
 }
 
 impl RingLevel {
     /// The level that this program announces.
-    pub const OWN: Self = Self::V12;
+    pub const OWN: Self = Self::V16;
 
     /// USERS, UU and ASK.
     pub const USERS: Self = Self::V2;
@@ -46,6 +48,8 @@ impl RingLevel {
     pub const NAMES: Self = Self::V12;
     /// HOME, HOME-SUMS, and records of promotions.
     pub const HOME_RECORDS: Self = Self::V12;
+    /// RULES.
+    pub const RULES: Self = Self::V16;
 
     /// The highest known level that the number in a peer's VERSION includes.
     pub fn announced(number: u32) -> RingLevel {
@@ -54,7 +58,8 @@ impl RingLevel {
             2..4 => RingLevel::V2,
             4..8 => RingLevel::V4,
             8..12 => RingLevel::V8,
-            12.. => RingLevel::V12,
+            12..16 => RingLevel::V12,
+            16.. => RingLevel::V16,
         }
     }
 }

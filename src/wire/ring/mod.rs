@@ -27,6 +27,7 @@ mod parse;
 mod query;
 mod quiet;
 mod roll_call;
+mod rules;
 mod stage;
 mod tunnel;
 mod usual;
@@ -50,6 +51,7 @@ pub use roll_call::{
     Attendance, Fingerprint, MAX_IDLE_SECONDS, MAX_ROLL_PROXIES, MAX_ROLL_USERS, Remark, RollCall,
     RollEntry, RollFlags,
 };
+pub use rules::{PlacementRule, RulesLine, Stance};
 pub use stage::{Context, Role, Stage};
 pub use tunnel::{Segment, SegmentContent};
 pub use voters::{
@@ -237,6 +239,8 @@ pub enum Command<'a> {
     HomeSums(HomeSums),
     /// `LOGIN`: a password was wrong, or an account has logged in from an address.
     Login(LoginLine),
+    /// `RULES`: by which rules a proxy places users, and whether it serves.
+    Rules(RulesLine),
     /// `LOCATE`: which address does DNS give a named backend at each proxy?
     Locate(LocatePoll),
     /// `PROCESS`, between VERSION and ME of a named dialler: which process of its name it is.

@@ -310,6 +310,7 @@ fn between_homing<'a>(word: &[u8], rest: Option<&'a [u8]>) -> Result<Command<'a>
         b"HOME" => Command::Home(super::HomeLine::read(Fields::new("HOME", rest))?),
         b"HOME-SUMS" => Command::HomeSums(super::HomeSums::read(Fields::new("HOME-SUMS", rest))?),
         b"LOGIN" => Command::Login(super::LoginLine::read(Fields::new("LOGIN", rest))?),
+        b"RULES" => Command::Rules(super::RulesLine::read(Fields::new("RULES", rest))?),
         b"LOCATE" => Command::Locate(super::LocatePoll::read(Fields::new("LOCATE", rest))?),
         b"NOT-ASKED" => {
             let mut fields = Fields::new("NOT-ASKED", rest).at_least(5)?;

@@ -26,6 +26,7 @@ static SNAPSHOT: LazyLock<Snapshot> = LazyLock::new(|| Snapshot {
     alone: true,
     tell: false,
     asks: false,
+    rules_gate: Default::default(),
     ring_min_version: 2,
     expiry: Expiry::new(900),
     username_hash: Arc::new(Template::parse("%Lu", &|_| None).expect("a valid template")),

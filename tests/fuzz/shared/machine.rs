@@ -84,6 +84,10 @@ impl LocalProxy for Users {
 
     fn quiet_inquiry_answered(&mut self, _: UserHash, _: bool) {}
 
+    fn has_clients(&self) -> bool {
+        false
+    }
+
     fn serves_tasks(&self) -> bool {
         false
     }

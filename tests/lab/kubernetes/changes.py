@@ -1,4 +1,4 @@
-"""The phases under load that change the release's values: a typo, another backend, and a fence command."""
+"""The phases under load that change the release's values: a typo, a domain, another backend, and a fence command."""
 
 import json
 from typing import Any
@@ -64,6 +64,20 @@ def make_typo(scene: Scene) -> None:
     expect(get("statefulset mail-homing")["spec"] == before, "the rejected upgrade has changed the proxies")
 
 
+def change_rules(scene: Scene) -> None:
+    def log() -> str:
+        return shell("kubectl logs mail-homing-2 || true")
+
+    shell(f"{UPGRADE} --set settings.auth_default_domain=example.net")
+    wait_until("the first pod waits", lambda: "auth_default_domain differs" in log())
+    scene.load.wait_for_everybody()
+    expect(not container_status("mail-homing-2")["ready"], "a pod with other rules is ready")
+    expect(get("statefulset mail-homing")["status"]["updatedReplicas"] == 1, "the rollout has gone on")
+    shell(manual.REPLACE_PROXIES)
+    for pod in pod_addresses(PROXIES):
+        expect("example.net" in shell(f"kubectl exec {pod} -- homing config show --local"), f"{pod} has the old rules")
+
+
 def backend_list(pod: str) -> dict[str, Any]:
     return {backend["address"]: backend for backend in homing("status", pod)}
 
@@ -109,6 +123,7 @@ def fence_a_backend(_: Scene) -> None:
 
 CHANGES = {
     "typo": Disruption(make_typo),
+    "rules": Disruption(change_rules, may_fail_logins=True),
     "list-backend": Disruption(list_a_backend, may_move_users=True),
     "fence": Disruption(fence_a_backend, may_fail_logins=True, may_move_users=True),
 }

@@ -14,6 +14,7 @@ Without an argument all phases run:
     scale-proxies     to four and back, twice
     scale-backends    to three and back
     typo              a wrong setting with and without the hook, a restart of a healthy proxy, and the way back
+    rules             a new default domain halts the rollout at its first pod; all pods are then replaced together
     list-backend      a new entry of backends.servers joins, and a removed one stays out
     fence             the fence command deletes the pod of a failed backend
     reinstall         three replicas on the volumes of five, by Helm and rendered twice; scaling down; an eviction

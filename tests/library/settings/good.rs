@@ -432,9 +432,8 @@ fn reloading() {
             "director_mail_servers: would change 10.0.0.120@name2 to 10.0.0.120@name3: not changed in a running proxy",
             "director_mail_servers: would add 10.3.0.9 (one.example.org): not changed in a running proxy",
             "director_mail_servers: would remove 10.2.0.30: not changed in a running proxy",
-            "director_user_expire: 15 min -> 20 min: needs a restart, of all proxies together: one that \
-             forgets users sooner than others sends them elsewhere (docs/operate/upgrades.md, settings of the \
-             whole ring)",
+            "director_user_expire: 15 min -> 20 min: needs a restart, or an upgrade, while all proxies are drained \
+             (docs/operate/upgrades.md, settings of the whole ring)",
             "lookup_timeout: 45 s -> 9 s: changed",
             "listener: other type or permissions: login /run/dovecot/login/director/auth: needs a restart, or an \
              upgrade: run homing upgrade (docs/operate/upgrades.md, changing listeners)",

@@ -7,4 +7,5 @@ pub mod peer;
 pub mod placement;
 pub mod queries;
 pub mod removal;
+pub mod rules;
 pub mod standstill;

@@ -82,30 +82,3 @@ fn proxies_of_a_ring_agree_on_a_user_whose_login_is_under_way() {
         assert_eq!(other.say("c NOOP"), "c OK done NOOP");
     }
 }
-
-#[test]
-fn the_status_names_a_proxy_that_hashes_differently_until_it_is_corrected() {
-    let mut tier = Tier::builder()
-        .proxies(2)
-        .imap_backends(2)
-        .start_with(|site, number| match number {
-            0 => site.start(),
-            _ => site.set("director_username_hash", "\"%Ld\"").start(),
-        });
-    let warning = format!(
-        "director_username_hash differs from proxy {}",
-        tier.proxy(1)
-    );
-    for proxy in 0..2 {
-        wait_until("the status names the setting", || {
-            let (status, json, _) = tier.run(proxy, &["status", "--check", "--json"]);
-            status == 1 && json.contains(&warning) && json.contains("homing config show")
-        });
-    }
-
-    drop(tier.proxies.pop());
-    tier.proxies.push(tier.settings(1).start());
-    wait_until("the warning has gone", || {
-        tier.run(0, &["status", "--check"]).0 == 0
-    });
-}

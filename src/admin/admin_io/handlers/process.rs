@@ -9,7 +9,7 @@ use homing_api::outcome::Outcome;
 use homing_api::process::{ProcessStatus, Reload, ShowProcess, Upgrade};
 use homing_api::requests::{ApiError, Completed, Handle, Handled, Join, Leave};
 use homing_api::sandbox::{Sandbox, SandboxLayer, ShowSandbox};
-use homing_cluster::messages::ring::Message;
+use homing_cluster::messages::ring::{Message, RulesQuestion};
 use homing_core::ring::Input;
 use homing_os::{known_names, sandbox};
 use homing_wire::admin::{Presence, Reply};
@@ -22,6 +22,13 @@ impl Handle<Leave> for Handlers<'_> {
 
 impl Handle<Join> for Handlers<'_> {
     fn handle(&self, _: Join) -> Handled<Completed> {
+        if self.daemon.mail.presence.is_open().is_some()
+            && let Err(error) = RulesQuestion::Resume.ask(&self.daemon.ring)
+        {
+            // A busy ring thread may still count the proxy as resumed.
+            self.tell_ring();
+            return Err(ApiError::TryAgain(error.to_string()));
+        }
         self.change_listeners(Presence::Join)
     }
 }
@@ -76,12 +83,17 @@ impl Handlers<'_> {
         }
     }
 
-    fn change_listeners(&self, presence: Presence) -> Handled<Completed> {
-        let daemon = self.daemon;
-        let reply = daemon.mail.presence.change(presence);
-        if let Some(is_open) = daemon.mail.presence.is_open() {
-            daemon.ring.send(Message::Input(Input::HasLeft(!is_open)));
+    fn tell_ring(&self) {
+        if let Some(is_open) = self.daemon.mail.presence.is_open() {
+            self.daemon
+                .ring
+                .send(Message::Input(Input::HasLeft(!is_open)));
         }
+    }
+
+    fn change_listeners(&self, presence: Presence) -> Handled<Completed> {
+        let reply = self.daemon.mail.presence.change(presence);
+        self.tell_ring();
         match reply {
             Reply::Ok => Ok(Outcome::Reply(Completed::Done)),
             Reply::NotFound => Err(ApiError::NotFound(

@@ -259,7 +259,7 @@ function showStatus(status, backends) {
   say("up", `${number(up)} of ${number(status.backends)}`);
   byId("up").parentElement.className = up < status.backends ? "bad" : "";
   if (status.not_ready === "left") pill("warn", "drained");
-  else if (["stopping", "refused", "fenced"].includes(status.not_ready)) pill("bad", status.not_ready);
+  else if (["waiting", "stopping", "refused", "fenced"].includes(status.not_ready)) pill("bad", status.not_ready);
   else if (!status.handshaked) pill("bad", "joining the ring");
   else if (!status.synced) pill("warn", "ring not synced");
   else pill("good", status.alone ? "serving alone" : "ring synced");

@@ -197,6 +197,7 @@ fn await_last_session(common: &AdminOptions, graceful: Duration) -> Result<(), F
 /// The messages are made here, since a released daemon sends none.
 fn change_listeners(common: &AdminOptions, request: impl TypedRequest) -> Result<(), Failure> {
     let mut client = connect_to_proxy(common, "has a proxy that can leave")?;
+    let gives_reasons = client.features()?.reads_requests;
     let place = client.place().to_string();
     client
         .call(request)?
@@ -205,6 +206,9 @@ fn change_listeners(common: &AdminOptions, request: impl TypedRequest) -> Result
             ApiError::NotFound(_) => Failure::not_found(format!(
                 "{place}: this Homing has no listener for mail clients"
             )),
+            ApiError::TryAgain(why) if gives_reasons => {
+                Failure::temporary(format!("{place}: {}", output::safe(&why)))
+            }
             ApiError::TryAgain(_) => Failure::temporary(format!(
                 "{place}: not all listeners could be changed; its log says why. Try it again"
             )),

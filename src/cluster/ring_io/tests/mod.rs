@@ -154,6 +154,7 @@ impl Machine for Script {
             | Input::Hurry
             | Input::Upgrading(_)
             | Input::HasLeft(_)
+            | Input::Rules
             | Input::Start
             | Input::Swept
             | Input::Query(_)

@@ -57,6 +57,12 @@ impl Ring {
             return;
         };
         let renewal = tier.renew_lease(&outcome, &ending);
+        if let Some(rules) = &mut self.rules
+            && renewal.has_fencing
+            && renewal.is_majority
+        {
+            rules.roll_call_is_home(&outcome);
+        }
         if tier.leases().is_backed() && tier.rounds().awaits_majority() && tier.may_be_synced() {
             self.become_synced(table);
         } else if !renewal.is_majority && tier.is_synced() {

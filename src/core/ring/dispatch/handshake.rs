@@ -26,6 +26,8 @@ impl Ring {
             return tier.mesh.close(id, why, Level::Error);
         }
         settings::send(id, tier);
+        self.offer_rules(id);
+        let tier = &mut self.tier;
         self.votes.offer(id, &mut tier.mesh);
         tier.mesh.send_joined(id);
         tier.offer_records(id);

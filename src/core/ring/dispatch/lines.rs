@@ -114,7 +114,15 @@ impl Ring {
             Command::Me { id: who, time } => tier.mesh.me_received(id, who, time),
             Command::Process(token) => tier.mesh.token_received(id, token),
             Command::Options => {}
-            Command::Settings(theirs) => settings::received(id, &theirs, tier),
+            Command::Settings(theirs) => {
+                settings::received(id, &theirs, tier);
+                self.request_rules_review();
+            }
+            Command::Rules(line) => {
+                if let Some(rules) = &mut self.rules {
+                    rules.received(id, line, tier);
+                }
+            }
             Command::HostHandStart(is_complete) => self.backends_begin(id, is_complete, table),
             Command::HandHost(host) => {
                 let host = host_by_our_clock(&host, tier.mesh.correction(id));

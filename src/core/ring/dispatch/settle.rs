@@ -28,6 +28,7 @@ impl Ring {
         }
         self.adapt_to_neighbours(table);
         self.enforce_records(table);
+        self.review_rules(table);
         self.confirm(table);
         self.write_and_publish(table);
         self.check_invariants();
@@ -178,6 +179,7 @@ impl Ring {
             ballots: _,
             queries: _,
             login_news: _,
+            rules: _,
             replies: _,
             quiet: _,
             flushes: _,

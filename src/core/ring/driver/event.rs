@@ -8,6 +8,7 @@ use super::command::Staying;
 use super::locator_events::LocatorEvent;
 use super::notice::Notice;
 use super::record_events::{HomesEvent, TagEvent};
+use crate::placement_rules::RulesEvent;
 use crate::words::{Utc, counted};
 use crate::{Mono, UserHash, Wall};
 use homing_wire::audit::AuditEntry;
@@ -26,52 +27,6 @@ pub enum Level {
     Warning,
     /// Something that must be mended.
     Error,
-}
-
-/// A setting that must be the same everywhere.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Setting {
-    /// `director_username_hash`.
-    UsernameHash,
-    /// `director_user_expire`: theirs and ours, in seconds.
-    UserExpire(u32, u32),
-    /// `auth_master_user_separator`.
-    MasterUserSeparator,
-    /// The `standby` of some tag.
-    Standby,
-}
-
-impl Setting {
-    /// The key in the configuration file.
-    pub fn key(self) -> &'static str {
-        match self {
-            Setting::UsernameHash => "director_username_hash",
-            Setting::UserExpire(..) => "director_user_expire",
-            Setting::MasterUserSeparator => "auth_master_user_separator",
-            Setting::Standby => "standby",
-        }
-    }
-}
-
-impl fmt::Display for Setting {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Setting::UsernameHash => f.write_str(
-                "director_username_hash differs: the same user is sent to different backends",
-            ),
-            Setting::UserExpire(theirs, ours) => write!(
-                f,
-                "director_user_expire differs ({theirs} s there, {ours} s here): users are forgotten while \
-                 others know them, and sent to different backends"
-            ),
-            Setting::Standby => f.write_str(
-                "the standby of a [[tag]] differs: users are sent to a standby that should have none",
-            ),
-            Setting::MasterUserSeparator => f.write_str(
-                "auth_master_user_separator differs: master users' sessions are sent to different backends",
-            ),
-        }
-    }
 }
 
 /// Something worth a line in the log.
@@ -153,8 +108,10 @@ pub enum Event {
     SlowPong(MemberId, u64),
     /// A peer's clock is elsewhere, by this many seconds.
     Clock(MemberId, u64),
-    /// A setting that must be the same is not.
-    OtherSetting(MemberId, Setting),
+    /// A peer has other `standby` settings.
+    OtherStandby(MemberId),
+    /// Placement rules differ, or no longer do.
+    Rules(Box<RulesEvent>),
     /// From now on its times are corrected; this many seconds ahead.
     Corrected(MemberId, i64),
     /// A stall, a lease or a tunnel.
@@ -344,7 +301,12 @@ impl Event {
                     Level::Info
                 }
             }
-            Event::TwoBackends { .. } | Event::Repair(_) | Event::OtherSetting(..) => Level::Error,
+            Event::TwoBackends { .. } | Event::Repair(_) | Event::OtherStandby(_) => Level::Error,
+            Event::Rules(event) => match **event {
+                RulesEvent::Differs(_) => Level::Error,
+                RulesEvent::Waits(_) => Level::Warning,
+                RulesEvent::Serves => Level::Info,
+            },
             Event::Unreachable(_)
             | Event::Refused(..)
             | Event::Alone(_)
@@ -389,10 +351,8 @@ impl Event {
             Event::DrainOver(..) | Event::DrainEnded(..) => "drain",
             Event::SlowPong(..) => "pong",
             Event::Clock(..) | Event::Corrected(..) => "clock",
-            Event::OtherSetting(_, Setting::UsernameHash) => "username hash",
-            Event::OtherSetting(_, Setting::UserExpire(..)) => "user expire",
-            Event::OtherSetting(_, Setting::MasterUserSeparator) => "separator",
-            Event::OtherSetting(_, Setting::Standby) | Event::Tag(..) => "standby",
+            Event::Rules(event) => event.cause(),
+            Event::OtherStandby(_) | Event::Tag(..) => "standby",
             Event::Locator(_) => "locator",
         }
     }
@@ -552,7 +512,11 @@ impl fmt::Display for Event {
                 write!(f, "proxy {id}: PONG took {} ms", milliseconds(*nanos))
             }
             Event::Clock(id, by) => f.write_str(&differs(*id, *by)),
-            Event::OtherSetting(id, setting) => write!(f, "proxy {id}: {setting}"),
+            Event::OtherStandby(id) => write!(
+                f,
+                "proxy {id}: the standby of a [[tag]] differs: users are sent to a standby that should have none"
+            ),
+            Event::Rules(event) => event.fmt(f),
             Event::Corrected(id, ahead) => f.write_str(&corrected(*id, *ahead)),
         }
     }

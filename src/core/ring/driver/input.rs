@@ -90,6 +90,8 @@ pub enum Input<'a> {
     VotesSaved(u64),
     /// This proxy refuses mail clients after `homing leave`, or accepts them again.
     HasLeft(bool),
+    /// The driver is about to ask about the placement rules, which must be judged as of now.
+    Rules,
     /// The driver has not had a turn for this many nanoseconds ([`crate::ring::Permission::Watched`]). It comes before all that
     /// has happened meanwhile.
     Stalled(u64),

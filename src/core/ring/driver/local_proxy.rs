@@ -39,6 +39,9 @@ pub trait LocalProxy {
     /// Gives the answer for a user of [`LocalProxy::take_quiet_inquiries`]. A question that is lost gets none.
     fn quiet_inquiry_answered(&mut self, user: UserHash, is_silent: bool);
 
+    /// Whether a client is connected, with or without a login. It is exact only while no client is accepted.
+    fn has_clients(&self) -> bool;
+
     /// Whether this process serves tasks: deliveries, commands or quota checks.
     fn serves_tasks(&self) -> bool;
 

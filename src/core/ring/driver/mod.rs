@@ -30,7 +30,7 @@ pub use basics::{ConnId, Now, Permission};
 pub use command::{CommandError, Staying, TierCommand};
 pub(crate) use ending::NOWHERE;
 pub use ending::{Flush, FlushResult, Kick};
-pub use event::{Asker, Change, Event, Level, Setting};
+pub use event::{Asker, Change, Event, Level};
 pub use input::Input;
 pub use limits::{Limits, Tls};
 pub use local_proxy::{LocalProxy, LocalTask};

@@ -28,4 +28,7 @@ pub(crate) use outcome::{EndingSessions, RollOutcome};
 pub(crate) use receipts::Receipts;
 pub(crate) use roll_calls::RollCalls;
 pub use terms::RETRANSMIT;
-pub(crate) use terms::{FENCED_AFTER, LEASE, can_call_roll, is_majority};
+pub(crate) use terms::{
+    FENCED_AFTER, LEASE, MARGIN, SILENT_AFTER, can_call_roll, fingerprint, is_majority,
+    predecessor_fingerprint,
+};

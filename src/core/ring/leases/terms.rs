@@ -12,14 +12,14 @@ pub(crate) const LEASE: Duration = Duration::from_secs(20);
 /// The kernel of a fenced proxy may retransmit for this long after its lease.
 pub const RETRANSMIT: Duration = Duration::from_secs(10);
 /// For clocks that run at different speeds, and for a write that began just before the end of a lease.
-pub(super) const MARGIN: Duration = Duration::from_secs(2);
+pub(crate) const MARGIN: Duration = Duration::from_secs(2);
 /// Bytes may reach a backend for this long after a lease or a process has ended.
-pub(super) const SILENT_AFTER: Duration = RETRANSMIT.saturating_add(MARGIN);
+pub(crate) const SILENT_AFTER: Duration = RETRANSMIT.saturating_add(MARGIN);
 /// A proxy counts as leased for this long after its roll call has passed.
 pub(crate) const FENCED_AFTER: Duration = LEASE.saturating_add(SILENT_AFTER);
 
 /// What stands for a proxy in a roll call.
-pub(super) fn fingerprint(proxy: MemberId) -> Fingerprint {
+pub(crate) fn fingerprint(proxy: MemberId) -> Fingerprint {
     Fingerprint(crc32fast::hash(&proxy.octets()))
 }
 
@@ -31,7 +31,7 @@ pub(super) fn guest_fingerprint(mesh: &Mesh) -> Fingerprint {
 }
 
 /// What stands for the earlier processes of a named proxy. Its present one cannot sign for them.
-pub(super) fn predecessor_fingerprint(proxy: MemberId) -> Fingerprint {
+pub(crate) fn predecessor_fingerprint(proxy: MemberId) -> Fingerprint {
     Fingerprint(!fingerprint(proxy).0)
 }
 

@@ -79,6 +79,7 @@ pub(super) fn price_of_line(command: &Command<'_>) -> u64 {
         | Command::Record(_)
         | Command::Homes(_)
         | Command::Locate(_)
+        | Command::Rules(_)
         | Command::Ballot(_)
         | Command::Roll(_) => USER_COMMAND,
         _ => IDLE_LINE,

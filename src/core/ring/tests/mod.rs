@@ -32,6 +32,7 @@ mod queries;
 mod reports;
 mod requests;
 mod rings;
+mod rules;
 mod scripted;
 mod times;
 mod traps;
@@ -142,6 +143,10 @@ impl LocalProxy for Users {
 
     fn knows_all_tasks(&self) -> bool {
         !self.misses_tasks
+    }
+
+    fn has_clients(&self) -> bool {
+        false
     }
 
     fn serves_tasks(&self) -> bool {
@@ -466,10 +471,10 @@ impl World {
             };
             let mut text = String::from_utf8(bytes).unwrap();
             if self.plain {
-                text = text.replace("\thoming=12", "");
+                text = text.replace("\thoming=16", "");
             }
             if self.older == Some(node) || self.older == Some(other) {
-                text = text.replace("\thoming=12", "\thoming=2");
+                text = text.replace("\thoming=16", "\thoming=2");
             }
             if let Some((held, words)) = self.held_back
                 && (held == other || held == node)

@@ -25,6 +25,7 @@ use super::mesh::Mesh;
 use super::standbys::Switches;
 use crate::backends::Backend;
 use crate::pairs::PairRole;
+use crate::placement_rules::RulesGate;
 use crate::snapshot::{RingState, Snapshot};
 use crate::snapshot_builder::SnapshotBuilder;
 use crate::{BackendSlot, Mono};
@@ -59,6 +60,7 @@ pub(crate) struct TierState {
     builder: SnapshotBuilder,
     rounds: Rounds,
     leases: Leases,
+    rules_gate: RulesGate,
     /// The proxies that have placed users. An entry has only two bytes for that, so it has the position here.
     deciders: Vec<MemberId>,
     recent_lines: RecentLines,
@@ -89,6 +91,7 @@ impl TierState {
             rounds: Rounds::new(now),
             questions,
             leases: Leases::default(),
+            rules_gate: RulesGate::Open,
             drains: Drains::default(),
             switches: Switches::default(),
             locators,
@@ -106,6 +109,11 @@ impl TierState {
     pub fn enable_fencing(&mut self) {
         self.leases.enable(&mut self.mesh);
         self.builder.confirm_earlier();
+        self.rebuild_first_snapshot();
+    }
+
+    /// Replaces the snapshot, which nobody may have used yet.
+    pub fn rebuild_first_snapshot(&mut self) {
         self.snapshot = Arc::new(self.builder.snapshot(self.ring_state()));
     }
 
@@ -186,11 +194,13 @@ impl TierState {
             tell: self.mesh.has_connection(|peer| peer.is_connected()),
             // The users of a proxy that rejoins may be outdated until the handshake has named them.
             asks: !standing.is_rejoining() && self.mesh.informant().is_some(),
+            rules_gate: self.rules_gate,
             min_version: standing.min_version(),
         }
     }
 
-    fn is_stale(&self) -> bool {
+    /// Whether the snapshot may no longer show what is.
+    pub fn is_stale(&self) -> bool {
         self.is_stale || self.mesh.standing().has_changed()
     }
 

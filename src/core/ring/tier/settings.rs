@@ -1,31 +1,40 @@
-//! Settings that must be the same at all proxies. Each sends what it has, and logs a difference
-//! (docs/protocol/ring.md, between Homing proxies).
+//! Settings that must be the same at all proxies: the SETTINGS line, and what the placement rules need of the tier
+//! (docs/protocol/ring.md, settings).
 
 use super::TierState;
 use crate::pairs::{self, Standbys};
-use crate::ring::driver::{ConnId, Event, Setting};
+use crate::placement_rules::{ConfiguredRules, RulesGate, Service, meaning};
+use crate::ring::driver::{ConnId, Event};
 use crate::snapshot_builder::SnapshotBuilder;
-use homing_wire::ring::{Command, MemberId, Settings};
+use homing_wire::ring::{Command, MemberId, PlacementRule, Settings};
 
-/// Names that different templates make different hashes of.
-const SAMPLES: [&[u8]; 4] = [
-    b"Ann.Example@Mail.Example.COM",
-    b"ann.example@mail.example.com",
-    b"Ann.Example",
-    b"ben+list@example.org",
-];
+impl TierState {
+    /// The placement rule that `standbys` would be with the present backends and failovers.
+    pub fn standby_rule(&self, standbys: &Standbys) -> PlacementRule {
+        meaning::of_standbys(standbys, self.backends(), self.records())
+    }
+
+    /// All placement rules of a configuration.
+    pub fn rules_of(
+        &self,
+        configured: &ConfiguredRules,
+        standbys: &Standbys,
+    ) -> Vec<PlacementRule> {
+        let standby = (configured.service != Service::Witness).then(|| self.standby_rule(standbys));
+        configured.rules.iter().cloned().chain(standby).collect()
+    }
+
+    pub fn set_rules_gate(&mut self, gate: RulesGate) {
+        self.is_stale |= self.rules_gate != gate;
+        self.rules_gate = gate;
+    }
+}
 
 /// What others are told about our settings. Two ways to write the same template have the same digest.
 fn digest(builder: &SnapshotBuilder) -> Settings {
     let config = builder.config();
-    let mut scratch = Vec::new();
-    let mut crc = crc32fast::Hasher::new();
-    for name in SAMPLES {
-        let hash = config.username_hash.hash(name, &mut scratch);
-        crc.update(&hash.0.to_le_bytes());
-    }
     Settings {
-        username_hash: crc.finalize(),
+        username_hash: meaning::of_template(&config.username_hash),
         user_expire: config.expire_secs,
         master_user_separator: config.master_user_separator,
         standbys: pairs::digest(builder.standbys()),
@@ -47,32 +56,9 @@ pub(crate) fn received(id: ConnId, theirs: &Settings, tier: &mut TierState) {
     if let Some(exchange) = tier.mesh.exchange_mut(id) {
         exchange.settings = Some(*theirs);
     }
-    let standby = (theirs.standbys != ours.standbys).then_some(Setting::Standby);
-    for setting in placement_differences(*theirs, ours).chain(standby) {
-        tier.mesh.log(Event::OtherSetting(member, setting));
+    if theirs.standbys != ours.standbys {
+        tier.mesh.log(Event::OtherStandby(member));
     }
-}
-
-/// The differences by which two proxies send one user to different backends.
-fn placement_differences(theirs: Settings, ours: Settings) -> impl Iterator<Item = Setting> {
-    let differences = [
-        (theirs.username_hash != ours.username_hash).then_some(Setting::UsernameHash),
-        (theirs.user_expire != ours.user_expire)
-            .then_some(Setting::UserExpire(theirs.user_expire, ours.user_expire)),
-        (theirs.master_user_separator != ours.master_user_separator)
-            .then_some(Setting::MasterUserSeparator),
-    ];
-    differences.into_iter().flatten()
-}
-
-/// A neighbour that places users differently, and the first setting that differs. Dovecot's director sends no settings,
-/// so it is never named.
-pub(crate) fn other_placement(tier: &TierState) -> Option<(MemberId, Setting)> {
-    let ours = digest(&tier.builder);
-    tier.mesh.neighbours().find_map(|peer| {
-        let setting = placement_differences(peer.exchange().settings?, ours).next()?;
-        Some((peer.member()?, setting))
-    })
 }
 
 /// A neighbour whose `standby` settings are not ours.
@@ -98,6 +84,6 @@ pub(crate) fn set_standbys(standbys: Standbys, tier: &mut TierState) {
         send(id, tier);
     }
     if let Some(member) = other_standbys(tier) {
-        tier.mesh.log(Event::OtherSetting(member, Setting::Standby));
+        tier.mesh.log(Event::OtherStandby(member));
     }
 }

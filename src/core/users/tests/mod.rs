@@ -63,6 +63,7 @@ fn ring() -> Snapshot {
         alone: false,
         tell: true,
         asks: false,
+        rules_gate: Default::default(),
         ring_min_version: 2,
         expiry: Expiry::new(900),
         username_hash: Arc::new(Template::parse("%Lu", &|_| None).unwrap()),

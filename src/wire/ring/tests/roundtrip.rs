@@ -357,7 +357,7 @@ fn a_line_about_homes() -> BoxedStrategy<Command<'static>> {
             })
         },
     );
-    prop_oneof![record, round, a_login_line(), a_home_line()].boxed()
+    prop_oneof![record, round, a_login_line(), a_rules_line(), a_home_line()].boxed()
 }
 
 fn a_home_line() -> BoxedStrategy<Command<'static>> {
@@ -614,4 +614,21 @@ proptest! {
             }
         }
     }
+}
+
+/// Seven rules fit, whatever their values are.
+fn a_rules_line() -> BoxedStrategy<Command<'static>> {
+    let rule = ("[a-z_]{1,26}", any::<u32>(), "(?s).{0,200}")
+        .prop_map(|(setting, meaning, value)| PlacementRule::new(&setting, meaning, &value));
+    let rules = proptest::collection::vec(rule, 0..=7);
+    (any::<u64>(), 0..Stance::ALL.len(), rules)
+        .prop_map(|(number, stance, rules)| {
+            Command::Rules(RulesLine {
+                proxy: proxy(1),
+                number,
+                stance: Stance::ALL[stance],
+                rules,
+            })
+        })
+        .boxed()
 }

@@ -21,7 +21,7 @@ fn only_addresses_of_the_list_are_accepted() {
     let listed = s.accept(31);
     let lines = s.all(listed);
     assert_eq!(lines.len(), 2);
-    assert_eq!(lines[0], "VERSION\tdirector\t1\t9\thoming=12\tjoining");
+    assert_eq!(lines[0], "VERSION\tdirector\t1\t9\thoming=16\tjoining");
     assert_eq!(lines[1], s.me(32));
 }
 
@@ -370,33 +370,4 @@ fn what_a_block_changes_is_told_in_our_name() {
     let ours = from("HOST", 32, seq, "10.0.0.1\t90\t\tU0\t");
     assert_eq!(s.sent(third), Vec::<String>::new());
     assert_eq!(s.sent(right), [ours]);
-}
-
-#[test]
-fn a_setting_that_must_be_the_same_and_is_not_is_named() {
-    let mut s = Scripted::started(&Setup::default());
-    let conn = s.accept(31);
-    let me = s.me(31);
-    s.batch(conn, &["VERSION\tdirector\t1\t9\thoming=4", &me]);
-    let lines = s.all(conn);
-    let told = lines.iter().find(|line| line.starts_with("SETTINGS\t"));
-    let ours = told.expect("a director of this level is told ours").clone();
-    let others = |s: &Scripted| {
-        let events = s.events.iter();
-        events
-            .filter(|event| matches!(event, Event::OtherSetting(..)))
-            .count()
-    };
-    s.say(conn, &ours);
-    assert_eq!(others(&s), 0);
-    let (before, separator) = ours.rsplit_once('\t').unwrap();
-    let (before, expire) = before.rsplit_once('\t').unwrap();
-    let expire: u32 = expire.parse().unwrap();
-    s.say(conn, &format!("{before}\t{}\t{separator}", expire + 1));
-    let named = Event::OtherSetting(d(31), Setting::UserExpire(expire + 1, expire));
-    assert!(s.events.contains(&named));
-    assert_eq!(others(&s), 1);
-    s.say(conn, &format!("SETTINGS\t1\t{expire}\t{separator}"));
-    let named = Event::OtherSetting(d(31), Setting::UsernameHash);
-    assert!(s.events.contains(&named));
 }

@@ -1,0 +1,421 @@
+//! This proxy's stance: when it begins to serve by its rules, and what it tells the others.
+//!
+//! A proxy first says that it is opening. With fencing it serves once a later roll call has passed a majority. Lines
+//! travel ahead of roll calls, and any two majorities share a proxy. So of two proxies that open by different rules, at
+//! least one learns of the other in time. Without fencing a proxy goes by what its ring has told it.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::older;
+use super::peers::PeerRules;
+use crate::Mono;
+use crate::placement_rules::meaning::STANDBY;
+use crate::placement_rules::{
+    ConfiguredRules, Contact, Difference, Obstacle, Peer, Refusal, RulesEvent, RulesGate, Service,
+    any_obstacle, changed, commoner_rules, differ, serving_obstacle, unshared,
+};
+use crate::ring::driver::{ConnId, Event, LocalProxy};
+use crate::ring::leases::{LOOK, MARGIN, RollOutcome};
+use crate::ring::tier::TierState;
+use crate::ring::timers::Timer;
+use crate::stamp::FineStamp;
+use homing_wire::ring::{Command, MemberId, PlacementRule, RulesLine, Stance};
+
+/// How often a proxy repeats its line while rules differ.
+const REPEAT: Duration = Duration::from_secs(1);
+/// The random part of a process's first number, so that two processes of one second do not use the same.
+const FIRST_NUMBERS: u64 = 1 << 19;
+
+/// What the status shows of placement rules.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RulesStatus {
+    /// Why this proxy does not begin to serve.
+    pub obstacle: Option<Obstacle>,
+    /// The differences by which a user can be on two backends now.
+    pub differences: Vec<Difference>,
+}
+
+/// Keeps this proxy from beginning to serve by other rules than the others.
+#[derive(Debug)]
+pub(crate) struct RulesKeeper {
+    configured: ConfiguredRules,
+    /// Our latest line.
+    own: RulesLine,
+    announced: Mono,
+    /// Roll calls from this serial on are sent behind our present stance and rules.
+    first_roll_call: u64,
+    /// With [`Stance::Changing`]: the rules that are new.
+    changing: Vec<PlacementRule>,
+    /// The others have a line of another process of this name, and ignore ours.
+    is_outdated: bool,
+    /// Two processes of one name would outbid each other without a pause.
+    next_outbidding: Mono,
+    others: PeerRules,
+    /// The proxies that an operator has taken out of the tier, this one included.
+    drained: BTreeSet<MemberId>,
+    status: RulesStatus,
+    /// The snapshot at the last review. `None`: something else has changed since.
+    reviewed: Option<u64>,
+}
+
+impl RulesKeeper {
+    /// A proxy without others serves from its start.
+    pub fn new(configured: ConfiguredRules, tier: &mut TierState) -> RulesKeeper {
+        let stance = match configured.service {
+            Service::Witness => Stance::Uninvolved,
+            _ if tier.is_handshaked() && !tier.has_fencing() => Stance::Serving,
+            _ => Stance::Opening,
+        };
+        let now = tier.now();
+        let keeper = RulesKeeper {
+            own: RulesLine {
+                proxy: tier.mesh.me(),
+                number: FineStamp::after(0, now.wall).0 + tier.limits().jitter % FIRST_NUMBERS,
+                stance,
+                rules: tier.rules_of(&configured, tier.standbys()),
+            },
+            configured,
+            announced: now.mono,
+            first_roll_call: 0,
+            changing: Vec::new(),
+            is_outdated: false,
+            next_outbidding: now.mono,
+            others: PeerRules::default(),
+            drained: BTreeSet::new(),
+            status: RulesStatus::default(),
+            reviewed: None,
+        };
+        tier.set_rules_gate(keeper.gate(tier));
+        keeper
+    }
+
+    pub fn status(&self) -> &RulesStatus {
+        &self.status
+    }
+
+    /// Our line, and then all that we know of the others.
+    pub fn lines(&self, tier: &TierState) -> Vec<RulesLine> {
+        [vec![self.own.clone()], self.others.lines(tier)].concat()
+    }
+
+    /// Goes on from the [`RulesKeeper::lines`] of the process before. An older release has none, and has served.
+    pub fn restore(&mut self, lines: &[RulesLine], tier: &mut TierState) {
+        self.own.stance = Stance::Serving;
+        if let Some((own, others)) = lines.split_first() {
+            self.own.number = self
+                .own
+                .number
+                .max(own.number.saturating_add(FIRST_NUMBERS));
+            self.own.stance = own.stance;
+            self.own.rules.clone_from(&own.rules);
+            self.changing.clone_from(&own.rules);
+            for line in others {
+                self.take(line, tier);
+            }
+        }
+        self.configure(self.configured.clone(), tier);
+    }
+
+    /// Takes the rules of a reload or an upgrade, whether or not [`RulesKeeper::check_change`] has passed them.
+    pub fn configure(&mut self, configured: ConfiguredRules, tier: &mut TierState) {
+        let rules = tier.rules_of(&configured, tier.standbys());
+        let new = unshared(&changed(&self.own.rules, &rules), &self.peers(tier));
+        let stance = match (self.own.stance, configured.service) {
+            (_, Service::Witness) => Stance::Uninvolved,
+            (Stance::Uninvolved, _) | (Stance::Drained, Service::Lookups) => Stance::Opening,
+            (Stance::Serving, _) if tier.has_fencing() && !new.is_empty() => {
+                self.changing = new;
+                Stance::Changing
+            }
+            (Stance::Changing, _) => {
+                self.changing.clone_from(&rules);
+                Stance::Changing
+            }
+            (stance, _) => stance,
+        };
+        self.configured = configured;
+        self.set_line(stance, rules, tier);
+        tier.set_rules_gate(self.gate(tier));
+        self.request_review();
+    }
+
+    /// Whether this proxy may take `rules` now. One that does not serve may take any.
+    pub fn check_change(&self, rules: &[PlacementRule], tier: &TierState) -> Result<(), Refusal> {
+        let peers = self.peers(tier);
+        let new = unshared(&changed(&self.own.rules, rules), &peers);
+        let Some(first) = new.first().filter(|_| self.own.stance.serves()) else {
+            return Ok(());
+        };
+        if let Some(obstacle) = any_obstacle(&new, &peers) {
+            return Err(Refusal::Differs(obstacle));
+        }
+        if self.is_draining() && peers.iter().any(|peer| peer.stance != Stance::Uninvolved) {
+            return Err(Refusal::HasClients(first.setting.clone()));
+        }
+        Ok(())
+    }
+
+    /// Whether this proxy may accept clients again. After a lesser obstacle it waits, and opens by itself.
+    pub fn check_resume(&self, tier: &TierState) -> Result<(), Refusal> {
+        let peers = self.peers(tier);
+        match serving_obstacle(&unshared(&self.own.rules, &peers), &peers) {
+            Some(obstacle)
+                if self.own.stance == Stance::Drained || self.own.stance.is_candidate() =>
+            {
+                Err(Refusal::Differs(obstacle))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Handles a received RULES line.
+    pub fn received(&mut self, id: ConnId, line: RulesLine, tier: &mut TierState) {
+        if self.take(&line, tier) {
+            let sender = tier.mesh.member_at(id);
+            tier.mesh.broadcast(&Command::Rules(line), sender);
+        }
+        self.request_review();
+    }
+
+    /// Returns whether the line must be passed on.
+    fn take(&mut self, line: &RulesLine, tier: &TierState) -> bool {
+        if line.stance == Stance::Ended {
+            let left = Duration::from_millis(line.number);
+            self.others.note_end(line, left, tier);
+            return false;
+        }
+        if line.proxy != self.own.proxy {
+            return self.others.take(line, tier);
+        }
+        if line.stance.serves() && !self.own.stance.serves() {
+            let until = tier.leases().leftovers_until() + MARGIN;
+            let left = until.duration_since(tier.now().mono);
+            self.others.note_end(line, left, tier);
+        }
+        if line.number >= self.own.number && *line != self.own {
+            self.own.number = line.number;
+            self.is_outdated = true;
+        }
+        false
+    }
+
+    /// A roll call of ours has passed a majority.
+    pub fn roll_call_is_home(&mut self, outcome: &RollOutcome) {
+        self.others.roll_call_is_home(outcome);
+        self.request_review();
+    }
+
+    /// The process ends, and no other takes its sessions over.
+    pub fn stop(&mut self, tier: &mut TierState) {
+        self.set_line(Stance::Uninvolved, Vec::new(), tier);
+    }
+
+    pub fn request_review(&mut self) {
+        self.reviewed = None;
+    }
+
+    /// Whether anything has changed that a review looks at. Every input asks, so this must stay cheap.
+    pub fn is_review_due(&self, tier: &TierState) -> bool {
+        self.reviewed != Some(tier.snapshot().generation)
+            || tier.is_stale()
+            || tier.mesh.timers().is_due(Timer::Rules, tier.now().mono)
+            || self.own.stance.serves() && tier.leases().is_fenced(&tier.mesh)
+    }
+
+    /// Takes the stance that follows from all that is known now. It must come before a roll call is sent or signed.
+    pub fn review(
+        &mut self,
+        drained: BTreeSet<MemberId>,
+        proxy: &impl LocalProxy,
+        tier: &mut TierState,
+    ) {
+        self.drained = drained;
+        let rules = tier.rules_of(&self.configured, tier.standbys());
+        self.set_line(self.local_stance(proxy, tier), rules, tier);
+        self.outbid(tier);
+        self.others.watch(&self.own.rules, tier);
+        let peers = self.peers(tier);
+        let obstacle = match self.own.stance {
+            Stance::Waiting | Stance::Opening => self.try_to_open(&peers, tier),
+            Stance::Changing => self.try_to_change(&peers, tier),
+            _ => None,
+        };
+        self.report(obstacle, &peers, tier);
+        tier.set_rules_gate(self.gate(tier));
+        self.repeat_and_plan(&peers, tier);
+        self.reviewed = Some(tier.snapshot().generation);
+    }
+
+    /// What a drain, a resume or the loss of the lease makes of the stance.
+    fn local_stance(&self, proxy: &impl LocalProxy, tier: &TierState) -> Stance {
+        match self.own.stance {
+            Stance::Uninvolved => Stance::Uninvolved,
+            // The others may go on to other rules before the next lease.
+            stance if stance.serves() && tier.leases().is_fenced(&tier.mesh) => Stance::Opening,
+            Stance::Drained if !self.is_draining() => Stance::Opening,
+            _ if self.is_draining() && !proxy.has_clients() => Stance::Drained,
+            stance => stance,
+        }
+    }
+
+    fn is_draining(&self) -> bool {
+        self.configured.service == Service::Mail && self.drained.contains(&self.own.proxy)
+    }
+
+    /// What an older proxy says itself counts more than a line from before it went back to that release.
+    fn peers(&self, tier: &TierState) -> Vec<Peer> {
+        let older = older::peers(&self.drained, tier);
+        let mut peers = self.others.peers(tier);
+        peers.retain(|peer| older.iter().all(|old| old.proxy != peer.proxy));
+        peers.extend(older);
+        peers
+    }
+
+    fn try_to_open(&mut self, peers: &[Peer], tier: &mut TierState) -> Option<Obstacle> {
+        let heard = peers.iter().filter(|peer| peer.contact == Contact::Heard);
+        let new = unshared(&self.own.rules, heard);
+        let superior =
+            serving_obstacle(&new, peers).or_else(|| commoner_rules(&self.own.rules, &new, peers));
+        if superior.is_some() {
+            self.set_stance(Stance::Waiting, tier);
+            return superior;
+        }
+        self.set_stance(Stance::Opening, tier);
+        let obstacle = any_obstacle(&new, peers);
+        if obstacle.is_none() && self.is_informed(&new, tier) {
+            self.set_stance(Stance::Serving, tier);
+        }
+        obstacle
+    }
+
+    /// The change has passed its check, so only a proxy that has opened at the same moment is in its way.
+    fn try_to_change(&mut self, peers: &[Peer], tier: &mut TierState) -> Option<Obstacle> {
+        let new = unshared(&self.changing, peers);
+        if !self.is_informed(&new, tier) {
+            return None;
+        }
+        let obstacle = serving_obstacle(&new, peers);
+        if obstacle.is_some() {
+            self.set_stance(Stance::Waiting, tier);
+        } else if any_obstacle(&new, peers).is_none() {
+            self.set_stance(Stance::Serving, tier);
+        }
+        obstacle
+    }
+
+    /// Whether this proxy would know by now of one that contradicts `rules`.
+    fn is_informed(&self, rules: &[PlacementRule], tier: &TierState) -> bool {
+        if tier.has_fencing() {
+            let now = tier.now().mono;
+            !self.is_outdated
+                && !tier.leases().is_fenced(&tier.mesh)
+                && self.others.has_majority_since(self.first_roll_call, now)
+        } else if self.others.knows_other_rules(rules) {
+            // Silence means nothing while the ring is open.
+            tier.is_synced()
+        } else {
+            tier.is_handshaked() || tier.mesh.informant().is_some()
+        }
+    }
+
+    fn gate(&self, tier: &TierState) -> RulesGate {
+        // A joining proxy answers lookups by its informant before it has a lease. Mail clients need that lease.
+        let is_joining = || tier.leases().is_fenced(&tier.mesh) && tier.mesh.informant().is_some();
+        match self.own.stance {
+            _ if self.status.obstacle.is_some() => RulesGate::Blocked,
+            Stance::Opening if is_joining() => RulesGate::Open,
+            Stance::Waiting | Stance::Opening | Stance::Changing => RulesGate::Pending,
+            _ => RulesGate::Open,
+        }
+    }
+
+    fn set_stance(&mut self, stance: Stance, tier: &mut TierState) {
+        self.set_line(stance, self.own.rules.clone(), tier);
+    }
+
+    fn set_line(&mut self, stance: Stance, rules: Vec<PlacementRule>, tier: &mut TierState) {
+        let line = RulesLine {
+            stance,
+            rules,
+            ..self.own
+        };
+        if line != self.own {
+            self.others.note_change(&self.own, &line, tier);
+            self.own = line;
+            self.announce_change(tier);
+        }
+    }
+
+    fn outbid(&mut self, tier: &mut TierState) {
+        let now = tier.now().mono;
+        if self.is_outdated && self.next_outbidding <= now {
+            self.is_outdated = false;
+            self.next_outbidding = now + REPEAT;
+            self.announce_change(tier);
+        }
+    }
+
+    fn announce_change(&mut self, tier: &mut TierState) {
+        self.announce(tier);
+        self.first_roll_call = tier.barrier_start().first_roll_call;
+        if tier.has_fencing() && matches!(self.own.stance, Stance::Opening | Stance::Changing) {
+            tier.questions.urge_roll_call();
+        }
+    }
+
+    fn announce(&mut self, tier: &mut TierState) {
+        self.own.number = self.own.number.saturating_add(1);
+        self.announced = tier.now().mono;
+        tier.mesh.broadcast(&Command::Rules(self.own.clone()), None);
+    }
+
+    /// A ring whose rules agree has no timer, and stays silent.
+    fn repeat_and_plan(&mut self, peers: &[Peer], tier: &mut TierState) {
+        let (now, own) = (tier.now().mono, &self.own.rules);
+        // A fenced proxy that returns must hear us before its first roll call is home.
+        let is_disputed = peers.iter().any(|peer| differ(own, &peer.rules))
+            || tier.has_fencing() && self.others.knows_other_rules(own);
+        if is_disputed && self.announced + REPEAT <= now {
+            self.announce(tier);
+        }
+        let has_clients = self.is_draining() && self.own.stance != Stance::Drained;
+        let deadlines = [
+            is_disputed.then(|| self.announced + REPEAT),
+            self.is_outdated.then_some(self.next_outbidding),
+            has_clients.then(|| now + LOOK),
+        ];
+        let next = deadlines.into_iter().flatten().min();
+        tier.mesh.timers_mut().set(Timer::Rules, next);
+    }
+
+    /// Logs what is new in the status. Standbys have their own warning, which covers differences without an effect.
+    fn report(&mut self, obstacle: Option<Obstacle>, peers: &[Peer], tier: &mut TierState) {
+        let applies = |stance| matches!(stance, Stance::Serving | Stance::Uninvolved);
+        let differences = peers
+            .iter()
+            .filter(|peer| applies(self.own.stance) && applies(peer.stance))
+            .flat_map(|peer| peer.differences(&self.own.rules))
+            .filter(|difference| difference.setting != STANDBY);
+        let differences = Vec::from_iter(differences);
+        // The wait goes on while the roll call behind the last obstacle is on its way.
+        let earlier = self.status.obstacle.take();
+        let obstacle = obstacle.or(earlier.clone().filter(|_| self.own.stance.is_candidate()));
+        let mut log = |event| tier.mesh.log(Event::Rules(Box::new(event)));
+        match &obstacle {
+            _ if obstacle == earlier => {}
+            Some(obstacle) => log(RulesEvent::Waits(obstacle.clone())),
+            None if self.own.stance.serves() => log(RulesEvent::Serves),
+            None => {}
+        }
+        for difference in &differences {
+            if !self.status.differences.contains(difference) {
+                log(RulesEvent::Differs(difference.clone()));
+            }
+        }
+        self.status = RulesStatus {
+            obstacle,
+            differences,
+        };
+    }
+}
