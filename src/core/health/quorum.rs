@@ -60,7 +60,7 @@ impl Health {
         }
     }
 
-    /// Whether so many other proxies find a backend good that the rest of those heard are no quorum.
+    /// Whether other proxies find a backend good, and the rest of those that are heard are no quorum.
     pub(super) fn is_outvoted(&self, backend: BackendId, view: &View, now: Mono) -> bool {
         let good = self.votes.tally(backend, Insight::default(), now).good as usize;
         let heard = self.votes.voters(now).count() + 1;

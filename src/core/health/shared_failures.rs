@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::floor::{Capacities, of_tag};
+use super::floor::{Capacities, of_tag, takes_users};
 use super::{Backend, Capacity, Decision, Health, Kind, Probe, Step, Verdict, View, Watch};
 use crate::Mono;
 use crate::pairs::PairRole;
@@ -97,12 +97,7 @@ impl Health {
             .any(|watch| watch.in_trouble().is_some());
         let mut discarded = BTreeMap::new();
         if fails || !self.shared_failures.checks.is_empty() {
-            let mut capacities = self.capacities(view);
-            for (tag, capacity) in &mut capacities {
-                if self.sees_failover(tag, view) {
-                    capacity.needed = 0;
-                }
-            }
+            let capacities = self.surveyed_capacities(view);
             let seen = self.survey(view);
             self.detect_shared(&capacities, &seen, now);
             discarded = self.probes_to_discard(view, &capacities, &seen);
@@ -112,6 +107,34 @@ impl Health {
             self.shared_failures.discarded = discarded;
             self.news += 1;
         }
+    }
+
+    /// The capacities against which failures are counted. A pair whose standby can take over needs no primary.
+    fn surveyed_capacities<'v>(&self, view: &'v View) -> Capacities<'v> {
+        let mut capacities = self.capacities(view);
+        for (&id, backend) in &view.backends {
+            if self.can_cancel_failover(id, backend)
+                && !self.has_vanished(id, backend, view)
+                && let Some(capacity) = capacities.get_mut(&*backend.tag)
+            {
+                capacity.serving += 1;
+                capacity.taken_out -= 1;
+            }
+        }
+        for (tag, capacity) in &mut capacities {
+            if self.sees_failover(tag, view) {
+                capacity.needed = 0;
+            }
+        }
+        capacities
+    }
+
+    /// Whether a backend is about to go down, and may still turn out to be the first of a shared failure. Fencing may
+    /// last, so a failure that begins meanwhile is another one.
+    fn can_cancel_failover(&self, id: BackendId, backend: &Backend) -> bool {
+        takes_users(backend)
+            && self.marks.get(id).kind == Kind::Falling
+            && !self.tier_has_fence_command()
     }
 
     /// Whether the cause of a failure is known, and is none that backends share.
@@ -145,7 +168,8 @@ impl Health {
                 continue;
             }
             let is_held = self.marks.get(probe.backend).kind == Kind::Held;
-            let is_in_service = self.is_serving(probe.backend, backend);
+            let is_in_service = self.is_serving(probe.backend, backend)
+                || self.can_cancel_failover(probe.backend, backend);
             if !is_in_service || is_held || !self.policy.checks[probe.check].failover {
                 continue;
             }

@@ -1,4 +1,4 @@
-//! The state machine of one backend. [`Observation::next_action`] is the table of docs/protocol/health.md, in its order.
+//! The state machine of one backend. [`Observation::next_action`] is one table (docs/protocol/health.md, states).
 
 use super::observation::{BackendState, Observation};
 use super::weights::{is_step, share, update};
