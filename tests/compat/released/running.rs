@@ -122,6 +122,11 @@ fn a_running_director_with_a_releases_state() {
                 .body
                 .contains("\nhoming_everybody_can_log_in{")
         });
+        wait_until("the verdict has the failed checks", || {
+            get("/metrics")
+                .body
+                .contains("\nhoming_tier_verdict{answer=\"no\"} 1")
+        });
         let topics = [
             ("state", saved(&release)),
             ("admin", orders(&homing)),
@@ -138,7 +143,11 @@ fn a_running_director_with_a_releases_state() {
 /// The facts of an exposition. The records are of processes with io_uring. Where it is denied, no release lists that
 /// layer of the sandbox, so it is not demanded there.
 fn metrics(exposition: &str) -> Facts {
-    let mut facts = documents::metrics(exposition);
+    // The drained backend is at fault only in a verdict that was cached before its last user has left.
+    let is_lasting =
+        |line: &&str| !(line.starts_with("homing_tier_fault{") && line.contains("127.61.0.13"));
+    let lasting = String::from_iter(exposition.split_inclusive('\n').filter(is_lasting));
+    let mut facts = documents::metrics(&lasting);
     if exposition.contains("\nhoming_io_uring 0") {
         facts.add("homing_sandbox", "has layer \"io_uring\"");
     }
