@@ -44,8 +44,8 @@ pub enum Bug {
     NoSweep,
     /// A proxy serves for longer than its lease.
     LeaseOutlived,
-    /// Of `backend enable` health hears only the release.
-    HoldDropped,
+    /// `backend enable` leaves the mark of a failover as it is.
+    EnableUnheard,
     /// A backend counts as full without any session.
     SessionsAssumed,
     /// A shared failure also discards the probes that pass.

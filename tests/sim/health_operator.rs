@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_core::health::Health;
+use homing_core::health::{Health, Kind};
 use homing_core::ring::{Request, Ticket, TierCommand};
 use homing_wire::identity::BackendId;
 
@@ -88,9 +88,11 @@ impl Site<'_> {
                 if self.health(n).view().unwrap().backends[&backend].down {
                     self.world.farm.accusers.remove(&backend);
                 }
-                if self.world.bug != Some(Bug::HoldDropped) {
-                    self.health(n).hold(backend);
+                let is_failed_over = self.health(n).marks().get(backend).kind == Kind::Down;
+                if is_failed_over && self.world.bug == Some(Bug::EnableUnheard) {
+                    return self.ask_ring(n, TierCommand::Up(backend));
                 }
+                self.health(n).hold(backend);
                 return self.ask_ring(n, TierCommand::Up(backend))
                     && self.give_at(n, Command::Release, backend);
             }

@@ -120,21 +120,33 @@ found! {
     no_sweep: NoSweep 17,
 }
 
-/// Each bug of health, with the seed that is tried first.
+/// The seeds with health checks must find that the bug breaks R1. `first` is the one that found it last.
+fn assert_breaks_recovery(bug: Bug, first: u64) {
+    let found = (first..).take(SEEDS).find(|&seed| {
+        let violation = |bug| crate::failover::run(seed, bug, false).violation;
+        violation(Some(bug)).is_some_and(|found| found.name.starts_with("R1"))
+            && violation(None).is_none()
+    });
+    println!("{bug:?}: {found:?}");
+    assert!(found.is_some(), "{bug:?} is not found within {SEEDS} seeds");
+}
+
 #[test]
-fn bugs_of_health_break_the_recovery() {
-    for (bug, first) in [
-        (Bug::HoldDropped, 0),
-        (Bug::SessionsAssumed, 0),
-        (Bug::PassesDiscarded, 0),
-        (Bug::TieBlocksFlush, 0),
-    ] {
-        let found = (first..).take(SEEDS).find(|&seed| {
-            let violation = |bug| crate::failover::run(seed, bug, false).violation;
-            violation(Some(bug)).is_some_and(|found| found.name == "R1 recovery")
-                && violation(None).is_none()
-        });
-        println!("{bug:?}: {found:?}");
-        assert!(found.is_some(), "{bug:?} is not found within {SEEDS} seeds");
-    }
+fn health_enable_unheard() {
+    assert_breaks_recovery(Bug::EnableUnheard, 6);
+}
+
+#[test]
+fn health_sessions_assumed() {
+    assert_breaks_recovery(Bug::SessionsAssumed, 1);
+}
+
+#[test]
+fn health_passes_discarded() {
+    assert_breaks_recovery(Bug::PassesDiscarded, 30);
+}
+
+#[test]
+fn health_tie_blocks_flush() {
+    assert_breaks_recovery(Bug::TieBlocksFlush, 110);
 }

@@ -17,11 +17,11 @@ use crate::world::World;
 /// What a backend does for the proxies that run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Service {
-    /// It works for a majority of all proxies.
+    /// The backend works for a majority of all proxies.
     Works,
-    /// It fails for a majority.
+    /// The backend fails for a majority.
     Fails,
-    /// It greets nobody, and serves the sessions that it has.
+    /// The backend greets nobody, and serves the sessions that it has.
     Full,
     /// Neither side is a majority.
     Tied,
