@@ -28,7 +28,7 @@ const TARGET_PREFIX: &str = "homing";
 const SHELL: [&str; 4] = ["daemon", "director", "operator", "relay"];
 /// The modules of the daemon that log, without `start`, which `homing::cli` names.
 const DAEMON: [&str; 5] = ["control", "log_queue", "preflight", "takeover", "watchdog"];
-/// The modules of release 1.0.0 that log and have moved, each with today's path. A crate comes behind its modules.
+/// The modules of earlier releases that log and have moved, each with today's path. A crate comes behind its modules.
 const MOVED: &[(&str, &str)] = &[
     (
         "daemon::control::carry_over",
@@ -69,11 +69,12 @@ const MOVED: &[(&str, &str)] = &[
         "proxy::probes::capabilities",
     ),
     ("proxy::backend::closing", "proxy::thread::closing"),
-    ("proxy::routed::spool_files", "proxy::spool_files"),
     (
-        "proxy::tls::client_authorities",
         "proxy::probes::client_authorities",
+        "proxy::probes::reloads",
     ),
+    ("proxy::routed::spool_files", "proxy::spool_files"),
+    ("proxy::tls::client_authorities", "proxy::probes::reloads"),
     ("relay::takeover", "dovecot::upgrade"),
     ("relay", "dovecot"),
 ];
