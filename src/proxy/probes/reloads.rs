@@ -23,7 +23,7 @@ pub(super) struct Reloads {
     proxy: Arc<MailProxy>,
     /// The marks of the last files for backends that could not be used. The log has their error once.
     refused_for_backends: Vec<Mark>,
-    /// The same of the files for clients.
+    /// The marks of the last files for clients that could not be used. The log has their error once.
     refused_for_clients: Vec<Mark>,
 }
 
