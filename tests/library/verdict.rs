@@ -10,6 +10,7 @@ use homing_kit::situations::model::{ELSEWHERE, HOME, Model, ONSET, Stage, backen
 use homing_kit::situations::{Blamed, SITUATIONS, Situation, fails_if, situation};
 use homing_mail::name::{Aliases, Rules};
 use homing_user_table::outcomes::Outcomes;
+use homing_wire::health::RecoveryException;
 use homing_wire::identity::BackendId;
 use homing_wire::outcomes::{Fault, UserOutcome, UserSample, sample_hash};
 use homing_wire::upgrade_state::{Transfer, sections, write};
@@ -376,4 +377,34 @@ fn aliases_that_differ_are_a_risk_once_a_rollout_would_be_over() {
     assert_eq!(lasting.answer, Answer::AtRisk);
     let named = format!("proxy {}: the aliases of username_alias_file", proxy(2));
     assert!(lasting.summary.contains(&named), "{}", lasting.summary);
+}
+
+#[test]
+fn each_exception_to_the_recovery_is_named_with_its_remedy() {
+    for (exception, reason, remedy) in [
+        (RecoveryException::Floor, "health_floor", "homing backend disable"),
+        (RecoveryException::NoSubstitute, "no other backend", "add or enable another"),
+        (RecoveryException::SplitVote, "disagree", "routes and firewalls"),
+        (RecoveryException::SharedFailure, "shared failure", "check storage"),
+        (RecoveryException::NoQuorum, "too few proxies", "start the missing ones"),
+        (RecoveryException::Passive, "health_act", "homing backend disable"),
+        (RecoveryException::AlertOnly, "failover = false", "repair that service"),
+        (RecoveryException::HeldUp, "manual override", "health release 192.0.2.1"),
+        (RecoveryException::HeldDown, "manual override", "enable 192.0.2.1"),
+    ] {
+        let mut evidence = ProxyEvidence::default();
+        evidence.backends.push(BackendEvidence {
+            id: backend(0),
+            usage: BackendUse::InUse,
+            users: 1,
+            check: CheckResult::Passes,
+            exception: Some(exception),
+        });
+        let mut tier = TierEvidence::default();
+        tier.proxies.push((proxy(0), evidence));
+        let findings = serde_json::to_string(&judge(&tier, None).unwrap().findings).unwrap();
+        for expected in [reason, remedy, "192.0.2.1"] {
+            assert!(findings.contains(expected), "{exception:?}: {findings}");
+        }
+    }
 }

@@ -123,7 +123,7 @@ impl World {
         done
     }
 
-    fn next_ticket(&mut self) -> Ticket {
+    pub fn next_ticket(&mut self) -> Ticket {
         self.next_ticket += 1;
         Ticket(self.next_ticket - 1)
     }
@@ -174,6 +174,11 @@ impl World {
             return;
         }
         let ticket = self.next_ticket();
+        self.ask_with(n, ticket, request);
+    }
+
+    /// Asks a proxy that runs. The ticket tells whether health asks, or an operator.
+    pub fn ask_with(&mut self, n: usize, ticket: Ticket, request: &Request) {
         let asked = PendingCommand {
             at: self.nodes[n].at(n),
             since: self.now,

@@ -419,3 +419,13 @@ fn health_seeds() {
     assert!(report.is_clean(), "{}", report.failures());
     assert!(report.logins_succeed());
 }
+
+#[test]
+fn a_queued_step_of_a_slow_start_leaves_an_operators_weight() {
+    assert_eq!(run(813, None, false).violation, None);
+}
+
+#[test]
+fn a_full_backend_that_greets_one_proxy_first_stays_up() {
+    assert_eq!(run(2106, None, false).violation, None);
+}

@@ -236,6 +236,7 @@ impl HealthThread {
                     world.trace.bytes(text.as_bytes());
                 }
                 Step::Ask(request) => self.ask(&request, world),
+                Step::Withdraw(backend) => self.ask(&Request::Withdraw(backend), world),
                 Step::RunFence { backend, until } => {
                     check_accused(backend, world);
                     let hangs = world.farm.unfenceable.contains(&backend) && world.more.percent(50);
@@ -258,6 +259,7 @@ impl HealthThread {
         let n = self.at.node;
         let mono = world.nodes[n].clocks(world.now).mono;
         let backends = &self.health.view().unwrap().backends;
+        let ticket = Ticket(Ticket::FIRST_OF_HEALTH.0 + world.next_ticket().0);
         match *request {
             Request::ResetUsers {
                 backend: Some(backend),
@@ -275,7 +277,7 @@ impl HealthThread {
                 {
                     return self.health.flushed(backend, mono);
                 }
-                self.flushes.insert(Ticket(world.next_ticket), backend);
+                self.flushes.insert(ticket, backend);
             }
             Request::Command(TierCommand::Down(backend)) => {
                 check_accused(backend, world);
@@ -293,7 +295,7 @@ impl HealthThread {
             }
             _ => {}
         }
-        world.ask(n, request);
+        world.ask_with(n, ticket, request);
     }
 
     fn begin_probes(&mut self, world: &mut World) {

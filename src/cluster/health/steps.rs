@@ -12,7 +12,11 @@ impl Worker {
     pub(super) fn carry_out(&mut self, step: Step, wall: Wall) {
         match step {
             Step::Say(level, text) => self.log_decision(level, &text, wall),
-            Step::Ask(request) => self.ask_ring(request),
+            Step::Ask(request) => {
+                tracing::info!("health orders {}", in_words(&request));
+                self.ask_ring(request);
+            }
+            Step::Withdraw(backend) => self.ask_ring(Request::Withdraw(backend)),
             Step::RunFence { backend, until } => self.run_fence_command(backend, until),
             Step::KillFence => self.kill_fence_command(),
         }
@@ -36,7 +40,6 @@ impl Worker {
     fn ask_ring(&mut self, request: Request) {
         let ticket = Ticket(self.ticket);
         self.ticket += 1;
-        tracing::info!("health orders {}", in_words(&request));
         if let Request::ResetUsers {
             backend: Some(backend),
             ..

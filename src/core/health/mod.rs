@@ -175,6 +175,8 @@ pub struct View {
 pub enum Step {
     /// Send this request to the ring. What came of it shows in the list of backends.
     Ask(Request),
+    /// Send [`Request::Withdraw`] to the ring: the last command for this backend belongs to an earlier state.
+    Withdraw(BackendId),
     /// Log this line.
     Say(Level, String),
     /// Start the fence command. [`Health::fence_ended`] must follow, and no second one starts before that.
@@ -441,8 +443,14 @@ impl Health {
 
     fn merge_mark(&mut self, line: &MarkLine, now: Mono) {
         if self.marks.merge(line, MAX_BACKENDS, now) {
-            // What was ordered before belongs to another state.
-            self.commands.remove(&line.backend);
+            self.withdraw_command(line.backend);
+        }
+    }
+
+    /// A backend's mark has changed. A command that still waits in the ring could undo an operator's.
+    fn withdraw_command(&mut self, backend: BackendId) {
+        if self.commands.remove(&backend).is_some() {
+            self.steps.push(Step::Withdraw(backend));
         }
     }
 
@@ -462,7 +470,7 @@ impl Health {
         };
         if self.marks.set(backend, mark, me, now) {
             self.news += 1;
-            self.commands.remove(&backend);
+            self.withdraw_command(backend);
         }
     }
 

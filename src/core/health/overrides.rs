@@ -87,14 +87,15 @@ impl Health {
 
     /// A full backend gets its weight back from this proxy, as no later mark says that 0 was health's.
     fn begin_override(&mut self, id: BackendId, backend: &Backend) {
-        if let Some(weight) = self.marks.get(id).withdrawn_weight()
+        let withdrawn_weight = self.marks.get(id).withdrawn_weight();
+        self.set_mark(id, Kind::Held, self.now);
+        if let Some(weight) = withdrawn_weight
             && backend.weight == 0
             && !backend.is_drained
         {
             self.steps
                 .push(Step::Ask(Request::Command(update(id, weight))));
         }
-        self.set_mark(id, Kind::Held, self.now);
     }
 
     fn end_override(&mut self, id: BackendId, backend: &Backend) {

@@ -67,7 +67,7 @@ pub struct Votes {
     peers: BTreeMap<MemberId, Peer>,
     /// What each has said last, on whichever connection.
     default_checks: BTreeMap<MemberId, Vec<DefaultCheck>>,
-    /// When a proxy has last said that it sees a backend work, unless one has taken that back since.
+    /// When a proxy has last said that it sees a backend work, unless one whose check fails has taken that back.
     last_alive: BTreeMap<BackendId, Mono>,
 }
 
@@ -114,7 +114,12 @@ impl Votes {
                 peer.alive.insert(*backend);
             }
             Line::Alive(backend, _) => {
-                if peer.alive.remove(backend) {
+                // A proxy that has just been greeted has seen life too, while the others' last probes have failed.
+                let still_fails = matches!(
+                    peer.votes.get(backend),
+                    Some(Verdict::Failed | Verdict::NotAccepting)
+                );
+                if peer.alive.remove(backend) && still_fails {
                     self.last_alive.remove(backend);
                 }
             }
@@ -234,8 +239,8 @@ impl Votes {
         tally
     }
 
-    /// Whether a proxy whose votes count sees a backend work that does not greet it. The word of one that has fallen
-    /// silent, as in an upgrade, lasts for `grace` nanoseconds.
+    /// Whether a proxy whose votes count sees a backend work that does not greet it. The word of one that has been
+    /// greeted since, or has fallen silent as in an upgrade, lasts for `grace` nanoseconds.
     pub fn any_sees_life(&self, backend: BackendId, grace: u64, now: Mono) -> bool {
         self.fresh(now)
             .any(|(_, peer)| peer.alive.contains(&backend))

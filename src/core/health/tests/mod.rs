@@ -246,6 +246,7 @@ impl World {
                 Step::Say(level, text) => self.nodes[at].said.push((level, text)),
                 Step::Ask(request) => self.carry_out(at, request),
                 Step::RunFence { backend, until } => self.commands.start(at, backend, until, now),
+                Step::Withdraw(_) => {}
                 Step::KillFence if self.nodes[at].ignores_kills => {}
                 Step::KillFence => {
                     self.commands.kill(at);

@@ -1,13 +1,15 @@
 //! Commands that wait for a synced ring, or for other kicks (docs/protocol/admin.md, waiting).
 //!
 //! A command waits here until it may run. Once it has run, its answer may wait until the ring is synced again. Its
-//! operator may leave meanwhile: the command is carried out all the same.
+//! operator may leave meanwhile: the command is carried out all the same. A command of health is not, once the state
+//! has changed for which it was given.
 
 use std::collections::VecDeque;
 
 use crate::Mono;
-use crate::ring::driver::{Request, SYNC_LIMIT, Ticket};
+use crate::ring::driver::{Asker, Request, SYNC_LIMIT, Ticket, TierCommand};
 use crate::ring::tier::TierState;
+use homing_wire::identity::BackendId;
 
 /// Most requests that wait, or are not answered yet. Each is a line of an operator's or a health check's
 /// connection, of which there are a few; anyone who opens thousands must not fill the memory.
@@ -28,6 +30,8 @@ struct QueuedCommand {
     ticket: Ticket,
     request: Request,
     until: Mono,
+    /// The weight that the backend had when the command came, if that replaces it.
+    replaced_weight: Option<u32>,
 }
 
 /// A command that has run, and whose answer waits for a synced ring.
@@ -93,8 +97,33 @@ impl CommandQueue {
             ticket,
             request: request.clone(),
             until: tier.now().mono + SYNC_LIMIT,
+            replaced_weight: replaced_weight(request, tier),
         });
         Admission::Queued
+    }
+
+    /// Takes health's commands for a backend.
+    pub fn withdraw(&mut self, backend: BackendId) -> Vec<Ticket> {
+        self.take_of_health(|command| command.request.changes_backend() == Some(backend))
+    }
+
+    /// Takes health's commands that would replace a weight which an operator has set meanwhile.
+    pub fn take_outdated(&mut self, tier: &TierState) -> Vec<Ticket> {
+        self.take_of_health(|command| {
+            command.replaced_weight != replaced_weight(&command.request, tier)
+        })
+    }
+
+    fn take_of_health(&mut self, matches: impl Fn(&QueuedCommand) -> bool) -> Vec<Ticket> {
+        let mut tickets = Vec::new();
+        self.waiting.retain(|command| {
+            let is_taken = command.ticket.asker() == Asker::Health && matches(command);
+            if is_taken {
+                tickets.push(command.ticket);
+            }
+            !is_taken
+        });
+        tickets
     }
 
     /// Whether a command that waits could run now.
@@ -149,6 +178,14 @@ impl CommandQueue {
         let waiting = self.waiting.drain(..waiting).map(|command| command.ticket);
         waiting.chain(self.pending.drain(..pending).map(|answer| answer.ticket))
     }
+}
+
+/// The present weight of the backend, if a request sets another.
+fn replaced_weight(request: &Request, tier: &TierState) -> Option<u32> {
+    let Request::Command(TierCommand::UpdateBackend { backend, .. }) = request else {
+        return None;
+    };
+    tier.backends().find(*backend).map(|backend| backend.weight)
 }
 
 /// Whether a command that needs a synced ring may run. A change of a backend need not wait until all know of the changes

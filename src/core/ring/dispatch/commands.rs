@@ -32,6 +32,9 @@ impl Ring {
 
     /// Runs the commands of the queue that may run by now. Each change makes the next one wait for another round.
     pub(super) fn run_queued<T: Table>(&mut self, table: &mut T) {
+        let outdated = self.queue.take_outdated(&self.tier);
+        self.replies
+            .fail_all(outdated, CommandError::Overtaken, &mut self.tier.mesh);
         self.tier.begin_batch();
         while let Some((ticket, request)) = self.queue.take_ready(&mut self.tier) {
             self.run(ticket, &request, table);
@@ -81,6 +84,12 @@ impl Ring {
             }
             Request::Resolved(resolved) => {
                 self.locators.resolved(resolved, self.tier.now().mono);
+                return self.answer(ticket, Ok(()));
+            }
+            Request::Withdraw(backend) => {
+                let withdrawn = self.queue.withdraw(*backend);
+                self.replies
+                    .fail_all(withdrawn, CommandError::Overtaken, &mut self.tier.mesh);
                 return self.answer(ticket, Ok(()));
             }
             Request::ResetUsers { backend, max } => self.begin_flush(ticket, *backend, *max, None),

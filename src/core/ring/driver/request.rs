@@ -70,6 +70,8 @@ pub enum Request {
     Failover(FailoverRequest),
     /// DNS has answered at this proxy. It is answered at once, whether or not the locator changes.
     Resolved(Resolved),
+    /// Drops health's commands for this backend that still wait for a synced ring. It is answered at once.
+    Withdraw(BackendId),
 }
 
 /// An operator's failover.
@@ -207,6 +209,7 @@ impl Request {
             Request::ForgetAll | Request::Failback(_) | Request::Failover(_) => true,
             Request::ResetUsers { .. }
             | Request::Confirmations
+            | Request::Withdraw(_)
             | Request::Homes(_)
             | Request::Record(_)
             | Request::Resolved(_) => false,
@@ -221,6 +224,7 @@ impl Request {
             | Request::ResetUsers { .. }
             | Request::Graceful(_)
             | Request::Confirmations
+            | Request::Withdraw(_)
             | Request::Failback(_)
             | Request::Failover(_)
             | Request::Resolved(_)
@@ -241,6 +245,7 @@ impl Request {
             | Request::ResetUsers { .. }
             | Request::Graceful(_)
             | Request::Confirmations
+            | Request::Withdraw(_)
             | Request::Failback(_)
             | Request::Failover(_)
             | Request::Resolved(_)
