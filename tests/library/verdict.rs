@@ -382,15 +382,52 @@ fn aliases_that_differ_are_a_risk_once_a_rollout_would_be_over() {
 #[test]
 fn each_exception_to_the_recovery_is_named_with_its_remedy() {
     for (exception, reason, remedy) in [
-        (RecoveryException::Floor, "health_floor", "homing backend disable"),
-        (RecoveryException::NoSubstitute, "no other backend", "add or enable another"),
-        (RecoveryException::SplitVote, "disagree", "routes and firewalls"),
-        (RecoveryException::SharedFailure, "shared failure", "check storage"),
-        (RecoveryException::NoQuorum, "too few proxies", "start the missing ones"),
-        (RecoveryException::Passive, "health_act", "homing backend disable"),
-        (RecoveryException::AlertOnly, "failover = false", "repair that service"),
-        (RecoveryException::HeldUp, "manual override", "health release 192.0.2.1"),
-        (RecoveryException::HeldDown, "manual override", "enable 192.0.2.1"),
+        (
+            RecoveryException::Floor,
+            "health_floor",
+            "homing backend disable",
+        ),
+        (
+            RecoveryException::NoSubstitute,
+            "no other backend",
+            "add or enable another",
+        ),
+        (RecoveryException::Pair, "the pair", "has all mail"),
+        (
+            RecoveryException::SplitVote,
+            "disagree",
+            "routes and firewalls",
+        ),
+        (
+            RecoveryException::SharedFailure,
+            "shared failure",
+            "check storage",
+        ),
+        (
+            RecoveryException::NoQuorum,
+            "too few proxies",
+            "start the missing ones",
+        ),
+        (
+            RecoveryException::Passive,
+            "health_act",
+            "homing backend disable",
+        ),
+        (
+            RecoveryException::AlertOnly,
+            "failover = false",
+            "repair that service",
+        ),
+        (
+            RecoveryException::HeldUp,
+            "manual override",
+            "health release 192.0.2.1",
+        ),
+        (
+            RecoveryException::HeldDown,
+            "manual override",
+            "enable 192.0.2.1",
+        ),
     ] {
         let mut evidence = ProxyEvidence::default();
         evidence.backends.push(BackendEvidence {

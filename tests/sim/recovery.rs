@@ -284,13 +284,16 @@ impl<'a> Judge<'a> {
 /// Whether the status that follows from a row names the exception.
 fn names(row: &Row, exception: Exception) -> bool {
     use RecoveryException::{
-        Floor, HeldDown, HeldUp, NoSubstitute, Passive, SharedFailure, SplitVote,
+        Floor, HeldDown, HeldUp, NoSubstitute, Pair, Passive, SharedFailure, SplitVote,
     };
     match exception {
         Exception::Operator => matches!(row.exception, Some(HeldUp | HeldDown)),
         Exception::OnlyReports => row.exception == Some(Passive),
         Exception::Tie => row.exception == Some(SplitVote),
-        Exception::Floor => matches!(row.exception, Some(Floor | SharedFailure | NoSubstitute)),
+        Exception::Floor => matches!(
+            row.exception,
+            Some(Floor | SharedFailure | NoSubstitute | Pair)
+        ),
         Exception::Full => matches!(row.decision, Decision::NotAccepting { .. }),
         Exception::FenceCommand => matches!(row.decision, Decision::Unfenced(_)),
         Exception::StaleStandby => row.decision == Decision::StaleStandby,

@@ -50,6 +50,12 @@ fn symptom<'a>(id: BackendId, exception: RecoveryException) -> Option<Symptom<'a
             "no other backend of the tag can replace {}: repair it, or add or enable another",
             HEALTH,
         ),
+        RecoveryException::Pair => note(
+            Cause::NoFailover,
+            "the other side of the pair does not replace {} by itself: repair it. Before `homing failover` or `homing \
+             failback`, make sure that the other copy has all mail",
+            HEALTH,
+        ),
         RecoveryException::Floor => note(
             Cause::NoFailover,
             "health_floor keeps {} in service: repair a backend, or run `homing backend disable` for one that \

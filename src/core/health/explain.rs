@@ -104,6 +104,14 @@ impl Health {
         Some(match self.decisions.get(&id)? {
             Decision::ManualOverride if !backend.down => RecoveryException::HeldUp,
             Decision::ManualOverride | Decision::Disabled => RecoveryException::HeldDown,
+            // The primary runs no mail server until its failback.
+            Decision::ReturnBlocked(_) if backend.is_dormant => return None,
+            Decision::Down
+                if self.lacking_quorum(self.now).is_some()
+                    && self.verdict(id).0 == Verdict::Good =>
+            {
+                RecoveryException::NoQuorum
+            }
             Decision::FailoverBlocked(obstacle) | Decision::ReturnBlocked(obstacle) => {
                 match obstacle {
                     Obstacle::OnlyReports | Obstacle::Unchecked => RecoveryException::Passive,
@@ -112,7 +120,11 @@ impl Health {
                 }
             }
             Decision::Floor(capacity) if capacity.serving + capacity.taken_out <= 1 => {
-                RecoveryException::NoSubstitute
+                if backend.role.is_some() {
+                    RecoveryException::Pair
+                } else {
+                    RecoveryException::NoSubstitute
+                }
             }
             Decision::Floor(_) => RecoveryException::Floor,
             Decision::SharedFailure { .. } => RecoveryException::SharedFailure,

@@ -261,6 +261,13 @@ impl Votes {
         })
     }
 
+    /// Whether a proxy of 1.1.0 or before votes `failed`.
+    pub fn any_older_says_failed(&self, backend: BackendId, now: Mono) -> bool {
+        self.fresh(now).any(|(_, peer)| {
+            peer.minor < KNOWS_SESSIONS && peer.votes.get(&backend) == Some(&Verdict::Failed)
+        })
+    }
+
     /// The neighbours of those whose votes count, and whether they have said that they are Homing.
     pub fn neighbours(&self, now: Mono) -> impl Iterator<Item = (MemberId, bool)> {
         self.fresh(now)

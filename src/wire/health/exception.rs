@@ -12,6 +12,8 @@ pub enum RecoveryException {
     HeldDown,
     /// The failed backend is the only one of its tag.
     NoSubstitute,
+    /// The other side of the failed backend's pair may lack mail, or needs a command.
+    Pair,
     /// Too few backends of the tag would be left.
     Floor,
     /// Some proxies see the backend fail, but no quorum does.

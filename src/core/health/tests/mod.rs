@@ -14,7 +14,7 @@ use super::floor::needed;
 use super::weights::{is_step, share};
 use super::*;
 use crate::ring::{Level, TierCommand};
-use homing_wire::health::{MINOR, STEPS};
+use homing_wire::health::{MINOR, RecoveryException, STEPS};
 use homing_wire::identity::BackendId;
 use homing_wire::line::Splitter;
 
