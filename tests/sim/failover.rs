@@ -420,12 +420,11 @@ fn health_seeds() {
     assert!(report.logins_succeed());
 }
 
+/// A queued step of a slow start meets an operator's weight. A full backend greets one proxy first. A slow start meets a
+/// shared failure. One leader cancels the failover of another. An operator's weight arrives before its mark.
 #[test]
-fn a_queued_step_of_a_slow_start_leaves_an_operators_weight() {
-    assert_eq!(run(813, None, false).violation, None);
-}
-
-#[test]
-fn a_full_backend_that_greets_one_proxy_first_stays_up() {
-    assert_eq!(run(2106, None, false).violation, None);
+fn the_tier_recovers_from_rare_races() {
+    for seed in [813, 2106, 9390, 9907, 9944] {
+        assert_eq!(run(seed, None, false).violation, None, "seed {seed}");
+    }
 }

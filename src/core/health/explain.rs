@@ -22,7 +22,11 @@ impl Health {
             (BackendState::Fencing(status), _) => Decision::Unfenced(status.clone()),
             (BackendState::GoingDown, _) if !observed.backend.down => Decision::GoingDown,
             (BackendState::GoingDown | BackendState::Down, _) => self.explain_down(observed),
-            (BackendState::SlowStart { .. }, _) if observed.floor.is_some() => {
+            (BackendState::SlowStart { .. }, _)
+                if observed.floor.is_some()
+                    || !observed.backend.down
+                        && self.shared_failure(observed.id, observed.backend).is_some() =>
+            {
                 self.explain_in_service(observed)
             }
             (BackendState::SlowStart { step, .. }, _) => {

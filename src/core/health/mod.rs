@@ -218,6 +218,7 @@ pub struct Health {
     view: Option<View>,
     /// The time of the last [`Health::look`].
     now: Mono,
+    wall: Wall,
     watches: BTreeMap<Probe, Watch>,
     votes: Votes,
     marks: Marks,
@@ -226,6 +227,8 @@ pub struct Health {
     news: u64,
     /// What was last ordered of a backend, and when.
     commands: BTreeMap<BackendId, (TierCommand, Mono)>,
+    /// The backends whose weight has just changed, and when.
+    weight_changes: BTreeMap<BackendId, Mono>,
     /// Backends that are down, whose users were ordered to leave.
     flushes: BTreeMap<BackendId, flush::FlushState>,
     shared_failures: shared_failures::SharedFailures,
@@ -250,6 +253,8 @@ impl Health {
             me: None,
             view: None,
             now: Mono(0),
+            wall: Wall::default(),
+            weight_changes: BTreeMap::new(),
             watches: BTreeMap::new(),
             votes: Votes::default(),
             marks: Marks::default(),
@@ -484,6 +489,8 @@ impl Health {
         wall: Wall,
     ) -> Vec<Step> {
         self.now = now;
+        self.wall = wall;
+        self.note_weight_changes(&view);
         self.watch_backends(&view, &mut random, now, wall);
         self.votes.forget_strangers(&view.proxies);
         let is_there = |backend: BackendId| view.backends.contains_key(&backend);

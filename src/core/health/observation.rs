@@ -2,6 +2,7 @@
 
 use super::decide::{COMMAND_RETRY, MARK_PROPAGATION};
 use super::{Backend, Capacity, FenceStatus, Health, Kind, Mark, Verdict, View};
+use crate::Wall;
 use crate::ring::TierCommand;
 use homing_wire::health::STEPS;
 use homing_wire::identity::BackendId;
@@ -66,6 +67,9 @@ pub(super) struct Observation<'v> {
     pub pending: Option<TierCommand>,
     /// The other proxies have had time to learn the mark.
     pub is_propagated: bool,
+    /// The weight has changed a moment ago.
+    pub is_weight_new: bool,
+    pub wall: Wall,
     /// The step with which a slow start begins: the last one if there is none.
     pub first_step: u8,
     /// The present step of the slow start has lasted long enough.
@@ -103,6 +107,8 @@ impl Health {
             kind_when_down: self.mark_when_down(backend),
             pending: pending.map(|(command, _)| command.clone()),
             is_propagated: age >= MARK_PROPAGATION,
+            is_weight_new: self.weight_changes.contains_key(&id),
+            wall: self.wall,
             first_step: if self.policy.slow_start > 0 {
                 0
             } else {
@@ -110,6 +116,21 @@ impl Health {
             },
             is_step_over: age >= self.policy.slow_start / u64::from(STEPS - 1),
             state,
+        }
+    }
+
+    /// Keeps the changes of weights for as long as another proxy needs to look, and to send its mark.
+    pub(super) fn note_weight_changes(&mut self, view: &View) {
+        self.weight_changes
+            .retain(|_, at| self.now.since(*at) < 2 * MARK_PROPAGATION);
+        for (id, before) in self.view.iter().flat_map(|before| &before.backends) {
+            if view
+                .backends
+                .get(id)
+                .is_some_and(|backend| backend.weight != before.weight)
+            {
+                self.weight_changes.insert(*id, self.now);
+            }
         }
     }
 

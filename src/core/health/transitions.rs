@@ -114,10 +114,14 @@ impl Observation<'_> {
         })
     }
 
+    /// A leader that is not heard may have given the command already. The time makes that a `Reverted`, and no operator's.
     fn cancel_failover(&self) -> Action {
         match self.mark.weight {
             Some(_) => self.enter(Kind::Rising(0)),
-            None => self.enter(Kind::Auto),
+            None => Action::Mark(Mark {
+                at: self.wall.0,
+                ..Mark::AUTO
+            }),
         }
     }
 
@@ -213,9 +217,9 @@ impl Observation<'_> {
         }
     }
 
-    /// A weight would end an operator's drain.
+    /// A weight would end an operator's drain. An operator's new weight arrives before the mark that says whose it is.
     fn set_weight(&self, weight: u32) -> Action {
-        if self.backend.is_drained && self.backend.weight == 0 {
+        if self.backend.is_drained && self.backend.weight == 0 || self.is_weight_new {
             return Action::Wait;
         }
         Action::Command(update(self.id, weight))
