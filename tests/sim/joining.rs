@@ -238,9 +238,13 @@ fn joining_seeds() {
 
 /// Commands come a second time behind a late block. The right sends a command that the block has included. A
 /// command crosses a saved state, or the one before it. The settings of a second joining proxy come behind the block.
+/// Beside Dovecot's director: a block comes when the joining is over, a saved state meets a list without stamps, and a
+/// copy comes when its number is forgotten.
 #[test]
 fn commands_stay_in_rare_races() {
-    for seed in [201, 241, 441, 456, 557, 902, 1353, 1367, 2309] {
+    for seed in [
+        201, 241, 441, 456, 557, 902, 1353, 1367, 2309, 1541, 1550, 2255,
+    ] {
         assert_eq!(run(seed, false).violation, None, "seed {seed}");
     }
 }

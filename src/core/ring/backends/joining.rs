@@ -27,6 +27,22 @@ fn is_young(peer: &PeerConnection, now: Mono) -> bool {
         .is_none_or(|since| now.duration_since(since) < LONGEST_LAG)
 }
 
+fn has_met_dovecot(mesh: &Mesh) -> bool {
+    let mut members = mesh.members().iter();
+    members.any(|member| !member.homing && member.id != mesh.me())
+}
+
+/// Whether a joining peer gets our block without stamps. A list from Dovecot's director lacks those of the last
+/// commands, so the peer would take its saved state for the later one.
+pub(crate) fn withholds_stamps(id: ConnId, mesh: &Mesh) -> bool {
+    let now = mesh.now().mono;
+    mesh.connection(id).is_some_and(PeerConnection::is_joining)
+        && mesh.has_connection(|source| {
+            source.exchange().has_sent_unstamped_list
+                && (!source.knows(RingLevel::STAMPS) || is_young(source, now))
+        })
+}
+
 /// Whether this proxy has lately joined by dialling the peer. Its lines go against the SYNCs, so none waits for them.
 fn is_first_right(peer: &PeerConnection, now: Mono) -> bool {
     peer.exchange().has_offered_as_joiner && is_young(peer, now)
@@ -77,8 +93,39 @@ pub(super) fn skips(
     mesh: &mut Mesh,
 ) -> bool {
     origin.is_some_and(|origin| {
-        is_copy(id, backend, origin, mesh) || awaits_from_left(id, backend, origin, mesh)
+        is_copy(id, backend, origin, mesh)
+            || awaits_from_left(id, backend, origin, mesh)
+            || repeats_left(id, backend, origin, mesh)
     })
+}
+
+/// Notes a command from the left, and returns whether one from the right has come from the left before. Beside
+/// Dovecot's director each new connection looks like a restart, and resets the numbers by which copies are known. After
+/// a real restart the left sends the command too, so that copy is awaited.
+fn repeats_left(id: ConnId, backend: BackendId, origin: Origin, mesh: &mut Mesh) -> bool {
+    let is_from_right = mesh.right() == Some(id);
+    let Some(left) = mesh.left().filter(|_| has_met_dovecot(mesh)) else {
+        return false;
+    };
+    let Some(exchange) = mesh.exchange_mut(left) else {
+        return false;
+    };
+    let numbers = &mut exchange.command_numbers;
+    if id == left {
+        if numbers.len() >= MAX_BACKENDS {
+            numbers.clear();
+        }
+        numbers.insert((backend, origin.proxy), origin.seq);
+        return false;
+    }
+    let last = numbers.get(&(backend, origin.proxy));
+    let is_repeated = is_from_right
+        && last.is_some_and(|last| origin.seq <= *last)
+        && exchange.awaited_commands.len() < MAX_BACKENDS;
+    if is_repeated {
+        exchange.awaited_commands.insert((origin.proxy, origin.seq));
+    }
+    is_repeated
 }
 
 /// Once the left has sent a command about a backend, one from the right may be an earlier one that the left's block
@@ -126,6 +173,14 @@ pub(super) fn has_followed(backend: BackendId, mesh: &Mesh) -> bool {
     mesh.has_connection(|peer| peer.exchange().commands.contains_key(&backend))
 }
 
+/// As [`has_followed`], while blocks from that time may still be under way.
+pub(super) fn has_just_followed(backend: BackendId, mesh: &Mesh) -> bool {
+    let now = mesh.now().mono;
+    mesh.has_connection(|peer| {
+        is_young(peer, now) && peer.exchange().commands.contains_key(&backend)
+    })
+}
+
 /// Whether lines on this connection may be older than commands which have come another way.
 fn may_lag(peer: &PeerConnection, now: Mono) -> bool {
     let still_joins = peer.is_joining() && !peer.exchange().has_agreed;
@@ -148,11 +203,8 @@ pub(super) fn rejects(
         return false;
     }
     // A command that has lost its stamp at Dovecot's director leaves a joining proxy with the stamp of an earlier one.
-    let has_its_stamp = origin.map(|origin| origin.proxy) == mesh.member_at(id)
-        || mesh
-            .members()
-            .iter()
-            .all(|member| member.homing || member.id == mesh.me());
+    let has_its_stamp =
+        origin.map(|origin| origin.proxy) == mesh.member_at(id) || !has_met_dovecot(mesh);
     let Some(exchange) = mesh.exchange_mut(id).filter(|_| has_its_stamp) else {
         return false;
     };

@@ -3,7 +3,7 @@
 //! A proxy of a complete ring knows better than one that joins. Where neither does, as after a power cut, each brings
 //! what it remembers, and the later command counts.
 
-use super::joining::{has_followed, is_in_a_ring};
+use super::joining::{has_followed, has_just_followed, is_in_a_ring};
 use super::{BackendLines, Fate, announce_gone, contradict, pass_on};
 use crate::Wall;
 use crate::backends::{Announcer, HostLine, Merged, NewerSide, SURE};
@@ -40,6 +40,8 @@ impl BackendLines {
             return tier.mesh.refuse(id, &error);
         }
         let line = HostLine::from(host);
+        // Another proxy's block may have ended the joining while this one was under way.
+        let is_late = !peer.is_joining() && has_just_followed(host.id, &tier.mesh);
         // The settings of another joining proxy do not replace what the ring has sent.
         let is_no_command =
             self.only_follows(tier) && tier.backends().later(&line) == NewerSide::Neither;
@@ -47,12 +49,18 @@ impl BackendLines {
         let merged = match exchange.and_then(|exchange| exchange.unnamed_backends.as_mut()) {
             Some(unnamed) => {
                 unnamed.remove(&host.id);
+                if line.stamps.is_none()
+                    && let Some(exchange) = tier.mesh.exchange_mut(id)
+                {
+                    exchange.has_sent_unstamped_list = true;
+                    self.saved = None;
+                }
                 if has_followed(host.id, &tier.mesh) {
                     return;
                 }
                 self.merge(&line, SURE, tier)
             }
-            None if is_no_command => None,
+            None if is_no_command || is_late => None,
             None => self.merge_by(&line, 0, compares_stamps(id, &tier.mesh), tier),
         };
         let sender = tier.mesh.member_at(id);

@@ -9,6 +9,7 @@ use crate::home_records::HomeRecords;
 use crate::homes::HomesState;
 use crate::pairs::Standbys;
 use crate::records::Records;
+use crate::ring::backends::joining::withholds_stamps;
 use crate::ring::drains::Drains;
 use crate::ring::driver::ConnId;
 use crate::ring::mesh::{Mesh, PeerConnection};
@@ -173,8 +174,11 @@ impl TierState {
             exchange.has_offered_as_joiner = !is_complete;
         }
         mesh.send_ahead(id, &Command::HostHandStart(is_complete));
+        let has_stamps = !(is_complete && withholds_stamps(id, mesh));
         for backend in backends.iter() {
-            mesh.send_ahead(id, &Command::HandHost(host_line(backends, backend)));
+            let mut line = host_line(backends, backend);
+            line.stamps = line.stamps.filter(|_| has_stamps);
+            mesh.send_ahead(id, &Command::HandHost(line));
         }
         mesh.send_ahead(id, &Command::HostHandEnd(is_complete));
         // Behind the block, in which only HOST may be.

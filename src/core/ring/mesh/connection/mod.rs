@@ -61,10 +61,14 @@ pub(crate) struct Exchange {
     pub unnamed_backends: Option<BTreeSet<BackendId>>,
     /// The peer's backends have replaced ours.
     pub has_replaced_backends: bool,
+    /// The backends that have replaced ours had no stamps.
+    pub has_sent_unstamped_list: bool,
     /// This proxy was in no complete ring when it sent its backends.
     pub has_offered_as_joiner: bool,
     /// The commands that the peer has sent while this proxy was joining: for each backend, each issuer's last number.
     pub commands: BTreeMap<BackendId, BTreeMap<MemberId, u32>>,
+    /// Only at the left, in a ring with Dovecot's director: each issuer's last number about each backend.
+    pub command_numbers: BTreeMap<(BackendId, MemberId), u32>,
     /// The issuers and numbers of commands that count only when this peer sends them.
     pub awaited_commands: BTreeSet<(MemberId, u32)>,
     /// A SYNC of the peer has had our hosts hash.
