@@ -297,6 +297,11 @@ impl SnapshotBuilder {
         self.expiry = self.expiry.fenced();
     }
 
+    /// Replaces the expiry times. Replies to lookups keep the configured time.
+    pub(super) fn set_expiry(&mut self, expiry: Expiry) {
+        self.expiry = expiry;
+    }
+
     /// A snapshot of the present state, with the next generation.
     pub fn snapshot(&mut self, standing: RingState) -> Snapshot {
         self.generation += 1;
@@ -371,7 +376,7 @@ impl SnapshotBuilder {
                 suffix(
                     &ip_text(locator),
                     backend.name.as_deref(),
-                    self.expiry().seconds(),
+                    self.config.expire_secs.into(),
                 )
             });
             views[usize::from(backend.slot.0)] = Some(BackendView {

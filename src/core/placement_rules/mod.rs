@@ -139,6 +139,13 @@ pub(crate) fn unshared<'p>(
     rules
 }
 
+/// The longest `director_user_expire` by which one of `peers` may serve, in seconds.
+pub(crate) fn longest_expiry(peers: &[Peer]) -> Option<u32> {
+    let serving = peers.iter().filter(|peer| peer.hazard().is_some());
+    let rules = serving.filter_map(|peer| find("director_user_expire", &peer.rules));
+    rules.map(|rule| rule.meaning).max()
+}
+
 fn first_obstacle(
     rules: &[PlacementRule],
     peers: &[Peer],

@@ -307,6 +307,29 @@ fn a_proxy_that_starts_with_other_rules_waits_until_the_last_session_has_ended()
 }
 
 #[test]
+fn a_proxy_that_waits_with_a_shorter_expiry_passes_all_users_on() {
+    let mut tier = Tier::builder().proxies(3).imap_backends(2).start();
+    tier.answer(0, &["backend", "weight", &tier.backend(1), "0"]);
+    let mut users = Users::new("");
+    assert_eq!(users.served_at(&tier), [0, 1, 2]);
+    let before = users.places();
+    tier.answer(0, &["backend", "weight", &tier.backend(1), "1000"]);
+    // No shorter expiry is accepted.
+    std::thread::sleep(std::time::Duration::from_secs(10));
+    write(&mut tier.proxies[0].site, "director_user_expire", "10 s");
+    tier.proxies[0].start_again();
+    wait_until("it waits", || TcpStream::connect(tier.imap(0)).is_err());
+    tier.wait_for_neighbours();
+    tier.proxies[1].start_again();
+    tier.wait_for_neighbours();
+    wait_until("all know the user", || {
+        (0..3).all(|proxy| tier.backend_of(proxy, "user0") == Some(0))
+    });
+    assert_eq!(users.served_at(&tier), [1, 2]);
+    assert_eq!(users.places(), before);
+}
+
+#[test]
 fn a_standby_is_refused_only_if_another_backend_would_serve() {
     let mut tier = Tier::builder()
         .proxies(2)

@@ -116,7 +116,9 @@ impl Ring {
             Command::Options => {}
             Command::Settings(theirs) => {
                 settings::received(id, &theirs, tier);
-                self.request_rules_review();
+                if let Some(rules) = &mut self.rules {
+                    rules.rules_changed(tier);
+                }
             }
             Command::Rules(line) => {
                 if let Some(rules) = &mut self.rules {

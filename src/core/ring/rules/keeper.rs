@@ -13,7 +13,7 @@ use crate::Mono;
 use crate::placement_rules::meaning::STANDBY;
 use crate::placement_rules::{
     ConfiguredRules, Contact, Difference, Obstacle, Peer, Refusal, RulesEvent, RulesGate, Service,
-    any_obstacle, changed, commoner_rules, differ, serving_obstacle, unshared,
+    any_obstacle, changed, commoner_rules, differ, longest_expiry, serving_obstacle, unshared,
 };
 use crate::ring::driver::{ConnId, Event, LocalProxy};
 use crate::ring::leases::{LOOK, MARGIN, RollOutcome};
@@ -137,7 +137,7 @@ impl RulesKeeper {
         self.configured = configured;
         self.set_line(stance, rules, tier);
         tier.set_rules_gate(self.gate(tier));
-        self.request_review();
+        self.rules_changed(tier);
     }
 
     /// Whether this proxy may take `rules` now. One that does not serve may take any.
@@ -175,7 +175,20 @@ impl RulesKeeper {
             let sender = tier.mesh.member_at(id);
             tier.mesh.broadcast(&Command::Rules(line), sender);
         }
+        self.rules_changed(tier);
+    }
+
+    /// A proxy may have other rules now. Users follow them in a handshake, so the expiry cannot wait for the review.
+    pub fn rules_changed(&mut self, tier: &mut TierState) {
+        self.follow_expiry(&self.peers(tier), tier);
         self.request_review();
+    }
+
+    /// A proxy that does not serve still passes its users on to one that starts. So it must not forget them sooner than
+    /// those that serve.
+    fn follow_expiry(&self, peers: &[Peer], tier: &mut TierState) {
+        let longest = longest_expiry(peers).filter(|_| !self.own.stance.serves());
+        tier.keep_users_for(longest.unwrap_or(0));
     }
 
     /// Returns whether the line must be passed on.
@@ -242,6 +255,7 @@ impl RulesKeeper {
             _ => None,
         };
         self.report(obstacle, &peers, tier);
+        self.follow_expiry(&peers, tier);
         tier.set_rules_gate(self.gate(tier));
         self.repeat_and_plan(&peers, tier);
         self.reviewed = Some(tier.snapshot().generation);

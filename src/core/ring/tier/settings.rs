@@ -2,6 +2,7 @@
 //! (docs/protocol/ring.md, settings).
 
 use super::TierState;
+use crate::expiry::Expiry;
 use crate::pairs::{self, Standbys};
 use crate::placement_rules::{ConfiguredRules, RulesGate, Service, meaning};
 use crate::ring::driver::{ConnId, Event};
@@ -22,6 +23,16 @@ impl TierState {
     ) -> Vec<PlacementRule> {
         let standby = (configured.service != Service::Witness).then(|| self.standby_rule(standbys));
         configured.rules.iter().cloned().chain(standby).collect()
+    }
+
+    /// Keeps users for `seconds`, or for `director_user_expire` if that is longer.
+    pub fn keep_users_for(&mut self, seconds: u32) {
+        let mut expiry = Expiry::new(seconds.max(self.builder.config().expire_secs));
+        if self.has_fencing() {
+            expiry = expiry.fenced();
+        }
+        self.is_stale |= self.builder.expiry() != expiry;
+        self.builder.set_expiry(expiry);
     }
 
     pub fn set_rules_gate(&mut self, gate: RulesGate) {
