@@ -6,11 +6,13 @@
 //! | `file` | reads a map file |
 //! | `refused` | lets a start refuse the map that a reload has refused |
 //! | `renamed` | the mailboxes whose records a configuration would not find |
+//! | `domains` | saves which default domains and aliases of domains have been in force |
 //! | `outage_cache` | the last answers of a socketmap |
 //! | `last_failure` | the last failed lookup of a socketmap |
 //! | `socketmap`, `connection` | asks a socketmap server; one connection to it |
 
 mod connection;
+mod domains;
 mod file;
 mod last_failure;
 mod loader;
@@ -24,6 +26,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+pub use domains::{UnreadDomains, reload_name_rules, start_name_rules};
 pub use file::MapFile;
 pub use loader::{PreparedMap, UserMapLoader};
 pub use renamed::{RenamedCheckError, renamed_mailboxes};

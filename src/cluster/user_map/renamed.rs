@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{MapFile, UserMapError, known_tags};
+use super::{MapFile, UnreadDomains, UserMapError, domains, known_tags};
 use crate::state::{UnreadRecords, read_home_records, read_records};
 use homing_core::records::RecordKind;
 use homing_core::renamed::RenamedMailbox;
@@ -16,6 +16,9 @@ pub enum RenamedCheckError {
     /// A file of `state_path` cannot be read.
     #[error(transparent)]
     Records(#[from] UnreadRecords),
+    /// The history of domains cannot be read.
+    #[error(transparent)]
+    Domains(#[from] UnreadDomains),
     /// The alias file cannot be used.
     #[error(transparent)]
     Aliases(#[from] SetupError),
@@ -37,7 +40,9 @@ pub fn renamed_mailboxes(config: &Config) -> Result<Vec<RenamedMailbox>, Renamed
     if records.count(RecordKind::Suspension) == 0 && home_records.count() == 0 {
         return Ok(Vec::new());
     }
-    let former_names = FormerNames::new(names(config)?, &records, &home_records);
+    let rules = names(config)?;
+    let history = domains::continued(domains::read(config)?.as_ref(), &rules);
+    let former_names = FormerNames::new(rules, history, &records, &home_records);
     let mut renamed = Vec::from_iter(former_names.all_suspended());
     if config.user_map.is_some() && former_names.has_homes() {
         let mut file = MapFile::of(config)?;

@@ -9,7 +9,7 @@ use crate::systemd;
 use homing_api::process::ReloadResult;
 use homing_cluster::messages::{health, ring};
 use homing_cluster::ring_tls::Certificates;
-use homing_cluster::user_map::{PreparedMap, UserMapError};
+use homing_cluster::user_map::{PreparedMap, UserMapError, reload_name_rules};
 use homing_proxy::config::ProxyFiles;
 use homing_settings::Config;
 
@@ -136,7 +136,7 @@ impl Shared {
         self.ring
             .mailbox()
             .send(ring::Message::Reloaded(config.clone(), certificates));
-        self.lookups.user_table().set_name_rules(&proxy_files.names);
+        reload_name_rules(self.lookups.user_table(), &proxy_files.names);
         self.mail.reloaded(config, proxy_files);
         map.into_iter().for_each(PreparedMap::install);
         // A `log_level` that names `homing::cli` means this line too.

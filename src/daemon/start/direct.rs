@@ -138,7 +138,7 @@ pub(super) fn direct(
         Some(services) => services.names.clone(),
         None => homing_settings::files::names(&settings).map_err(Refused::config)?,
     };
-    lookups.user_table().set_name_rules(&names);
+    homing_cluster::user_map::start_name_rules(lookups.user_table(), &names);
     if let Some(lease_end) = lease_end {
         let has_left = restored.mail.leave.is_some() && mail.is_some();
         let commands = take(&mut restored.commands);

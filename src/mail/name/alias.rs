@@ -142,6 +142,12 @@ impl Aliases {
         self.targets.is_empty()
     }
 
+    /// The domains that are aliases, each with its `@`.
+    pub(super) fn domains(&self) -> impl Iterator<Item = &[u8]> {
+        let aliases = self.targets.keys().map(|alias| &**alias);
+        aliases.filter(|alias| alias.starts_with(b"@"))
+    }
+
     /// The mailbox that `name` leads to.
     pub(crate) fn resolve(&self, name: Vec<u8>) -> Vec<u8> {
         if self.is_empty() {

@@ -9,9 +9,11 @@ use crate::text::without_blanks;
 mod alias;
 #[cfg(test)]
 mod backend_tests;
+mod history;
 mod idn;
 
 pub use alias::{AliasLineFault, Aliases};
+pub use history::DomainHistory;
 pub use idn::{home_key, other_spellings};
 
 /// What differs between names that mean the same mailbox.

@@ -51,6 +51,8 @@ impl FileKind {
     pub const MEMBERS: FileKind = FileKind::new("members", 0o600);
     /// The digest of a user map that a reload has rejected.
     pub const REFUSED_MAP: FileKind = FileKind::new("refused-map", 0o600);
+    /// The default domains and the aliases of domains that have been in force.
+    pub const DOMAINS: FileKind = FileKind::new("domains", 0o600);
     /// The search domain in which each host name was found.
     pub const SEARCH_DOMAINS: FileKind = FileKind::new("names", 0o600);
     /// The addresses of host names, for a start while DNS is down.

@@ -1,35 +1,30 @@
 //! Finds the records of a mailbox that were made under other rules for names.
 //!
 //! A record has the name that the rules made at its time. Rules cannot be applied backwards, so this index applies the
-//! present ones to the name of each record. It is empty unless they have changed.
+//! present ones to the name of each record, and to the names that led to it by the [`DomainHistory`]. It is empty unless
+//! the rules have changed.
 
 use std::sync::Arc;
 
 use rpds::RedBlackTreeMapSync;
 
 use super::UserMap;
+use homing_core::Wall;
 use homing_core::home_records::HomeRecords;
 use homing_core::records::{Record, RecordKind, Records};
 use homing_core::renamed::{FormerRecord, RenamedMailbox};
-use homing_mail::name::{Rules, home_key, other_spellings};
+use homing_mail::name::{DomainHistory, Rules, home_key, other_spellings};
 
 /// Names of records, by the [`home_key`] of the mailbox to which they lead now. A clone costs the same at any size.
 #[derive(Clone, Default)]
 struct NameIndex(RedBlackTreeMapSync<Box<[u8]>, Vec<Box<[u8]>>>);
 
 impl NameIndex {
-    /// Enters the name of a record, if the rules make another mailbox of it. An alias may name any spelling of a domain.
-    fn enter(&mut self, name: &[u8], rules: &Rules) {
-        let others = other_spellings(name);
-        for spelling in others.iter().map(Vec::as_slice).chain([name]) {
-            let mailbox = rules.mailbox(spelling);
-            if mailbox == spelling {
-                continue;
-            }
-            let key = home_key(&mailbox);
-            if key != home_key(name) && self.get(&key).all(|known| known != name) {
+    fn enter(&mut self, name: &[u8], keys: Vec<Box<[u8]>>) {
+        for key in keys {
+            if self.get(&key).all(|known| known != name) {
                 let names = self.get(&key).chain([name]).map(Box::from).collect();
-                self.0.insert_mut(key.into(), names);
+                self.0.insert_mut(key, names);
             }
         }
     }
@@ -43,6 +38,7 @@ impl NameIndex {
 #[derive(Clone, Default)]
 pub struct FormerNames {
     rules: Arc<Rules>,
+    history: Arc<DomainHistory>,
     records: Records,
     home_records: Arc<HomeRecords>,
     /// Both keep the names of records that were lifted since.
@@ -52,9 +48,15 @@ pub struct FormerNames {
 
 impl FormerNames {
     /// Reads the name of every record.
-    pub fn new(rules: Rules, records: &Records, home_records: &Arc<HomeRecords>) -> FormerNames {
+    pub fn new(
+        rules: Rules,
+        history: DomainHistory,
+        records: &Records,
+        home_records: &Arc<HomeRecords>,
+    ) -> FormerNames {
         let mut names = FormerNames {
             rules: Arc::new(rules),
+            history: Arc::new(history),
             ..FormerNames::default()
         };
         names.follow(records, home_records);
@@ -65,15 +67,44 @@ impl FormerNames {
         &self.rules
     }
 
+    /// The domains of these rules, and of earlier ones.
+    pub fn history(&self) -> &DomainHistory {
+        &self.history
+    }
+
+    /// The keys of the other mailboxes that a record may be meant for. `since`: when it was made; `None` leaves ended
+    /// rules out. An alias may name any spelling of a domain.
+    fn new_keys(&self, name: &[u8], since: Option<Wall>) -> Vec<Box<[u8]>> {
+        let mut typed = other_spellings(name);
+        if let Some(since) = since {
+            typed.extend(self.history.names_at(name, since.0));
+        }
+        let typed = typed.iter().map(Vec::as_slice).chain([name]);
+        typed
+            .map(|typed| self.rules.mailbox(typed))
+            .filter(|mailbox| mailbox != name)
+            .map(|mailbox| Box::<[u8]>::from(home_key(&mailbox)))
+            .filter(|key| **key != *home_key(name))
+            .collect()
+    }
+
+    /// The index may have been made for an earlier record of that name.
+    fn leads_to(&self, key: &[u8], name: &[u8], since: Option<Wall>) -> bool {
+        self.new_keys(name, since).iter().any(|new| **new == *key)
+    }
+
     /// Goes on to a later state of the records, and reads only the names that have changed.
     pub(super) fn follow(&mut self, records: &Records, home_records: &Arc<HomeRecords>) {
         for line in records.lines_since(RecordKind::Suspension, self.records.version()) {
-            if line.value.is_some() {
-                self.suspended.enter(&line.key, &self.rules);
+            if let Some(record) = records.get(RecordKind::Suspension, &line.key) {
+                let keys = self.new_keys(&line.key, Some(record.since));
+                self.suspended.enter(&line.key, keys);
             }
         }
         for name in home_records.changed_since(&self.home_records) {
-            self.homes.enter(name, &self.rules);
+            let since = home_records.get(name).map(|record| record.since);
+            let keys = self.new_keys(name, since);
+            self.homes.enter(name, keys);
         }
         self.records = records.clone();
         self.home_records = Arc::clone(home_records);
@@ -84,9 +115,12 @@ impl FormerNames {
         !self.homes.0.is_empty()
     }
 
-    /// The former names under which the mailbox with this key has had home records.
-    pub fn of_home(&self, key: &[u8]) -> impl Iterator<Item = &[u8]> + use<'_> {
-        self.homes.get(key)
+    /// The former names under which the mailbox with this key has had home records, and which are no mailboxes of their
+    /// own now.
+    pub fn of_home<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = &'a [u8]> {
+        self.homes
+            .get(key)
+            .filter(|name| self.leads_to(key, name, None))
     }
 
     /// The suspension of a mailbox under a former name, with that name.
@@ -95,8 +129,11 @@ impl FormerNames {
         mailbox: &[u8],
         records: &'r Records,
     ) -> Option<(&[u8], &'r Record)> {
-        let mut names = self.suspended.get(&home_key(mailbox));
-        names.find_map(|name| Some((name, records.get(RecordKind::Suspension, name)?)))
+        let key = home_key(mailbox);
+        self.suspended
+            .get(&key)
+            .filter_map(|name| Some((name, records.get(RecordKind::Suspension, name)?)))
+            .find(|(name, record)| self.leads_to(&key, name, Some(record.since)))
     }
 
     /// The mailbox, if it is suspended under a former name.
@@ -122,8 +159,10 @@ impl FormerNames {
         records: &HomeRecords,
     ) -> Option<RenamedMailbox> {
         let (former_name, record) = self
-            .of_home(key)
+            .homes
+            .get(key)
             .filter_map(|name| Some((name, records.get(name)?)))
+            .filter(|(name, record)| self.leads_to(key, name, Some(record.since)))
             .max_by_key(|(name, _)| records.stamp(name))?;
         if records.stamp(key) > records.stamp(former_name) {
             return None;

@@ -11,7 +11,7 @@ use crate::UserTable;
 use homing_core::records::{Record, RecordKind};
 use homing_core::renamed::RenamedSummary;
 use homing_core::snapshot::Snapshot;
-use homing_mail::name::Rules;
+use homing_mail::name::{DomainHistory, Rules};
 
 /// Keeps the former names in step with the rules and the records.
 #[derive(Default)]
@@ -35,14 +35,19 @@ struct DisplacedSearch {
 impl UserTable {
     /// Call it before any login goes by these rules. If they are new, the caller reads the name of every record,
     /// without holding up another thread.
-    pub fn set_name_rules(&self, rules: &Rules) {
+    pub fn set_name_rules(&self, rules: &Rules, history: DomainHistory) {
         let renaming = &self.homes.renaming;
         let is_known = renaming.followed.lock().is_some();
         if is_known && renaming.names.load().rules() == rules {
             return;
         }
         let snapshot = self.snapshot();
-        let mut names = FormerNames::new(rules.clone(), &snapshot.records, &snapshot.home_records);
+        let mut names = FormerNames::new(
+            rules.clone(),
+            history,
+            &snapshot.records,
+            &snapshot.home_records,
+        );
         let mut followed = renaming.followed.lock();
         let latest = followed.get_or_insert(snapshot);
         names.follow(&latest.records, &latest.home_records);

@@ -6,6 +6,7 @@ use crate::process::homes::migration::{NEW, OLD, TwoTags};
 use homing_kit::manual::block;
 use homing_kit::socketmap::SocketmapServer;
 use homing_kit::standalone::{Homing, wait_until};
+use homing_mail::name::DomainHistory;
 
 /// Everybody lives at the old tag by the map. Both alias files rename the domain `x`, and are not in force yet.
 fn before_an_alias() -> TwoTags {
@@ -145,4 +146,62 @@ fn a_start_with_a_default_domain_keeps_the_records_beside_a_socketmap() {
     assert_eq!(homes, [Some(OLD), None, None]);
     follow_status(&tier, "ann@x has a home record under its former name ann");
     assert_eq!(tier.home("ann"), Some(NEW));
+}
+
+#[test]
+fn a_removed_alias_of_a_domain_lifts_nothing() {
+    let tier = before_an_alias();
+    reload(&tier);
+    tier.expect(&["user", "home", "ann@x", "new"], 0, "");
+    tier.expect(&["user", "suspend", "ben@x"], 0, "");
+    write_aliases(&tier, "");
+    let displaced = "ann@x has a home record under its former name ann@y";
+    wait_until("the check names it", || {
+        run_script(&tier, "homing check /etc/homing/homing.toml").contains(displaced)
+    });
+    reload(&tier);
+    let homes = || ["ann@x", "ben@x", "ann@y", "cleo@x"].map(|user| tier.home(user));
+    assert_eq!(homes(), [None, None, Some(NEW), Some(OLD)]);
+    follow_status(&tier, displaced);
+    follow_status(&tier, "ben@x is suspended under its former name ben@y");
+    assert_eq!(homes(), [NEW, OLD, NEW, OLD].map(Some));
+    tier.expect(&["user", "home", "ann@x", "--forget"], 0, "");
+    assert_eq!(homes(), [OLD, OLD, NEW, OLD].map(Some));
+}
+
+#[test]
+fn a_start_with_another_default_domain_or_none_lifts_nothing_until_the_history_is_deleted() {
+    let mut tier = TwoTags::with(|builder| builder.set("auth_default_domain", "\"x\""));
+    tier.set_maps("* old\n");
+    tier.expect(&["user", "home", "ann", "new"], 0, "");
+    tier.expect(&["user", "suspend", "ben"], 0, "");
+    let homes_with = |tier: &mut TwoTags, domain: &str| {
+        for proxy in &mut tier.proxies {
+            proxy.kill();
+            proxy
+                .site
+                .change("auth_default_domain", &format!("{domain:?}"));
+            proxy.site.write();
+        }
+        tier.proxies.iter_mut().for_each(Homing::start_again);
+        ["cleo", "ann", "ben"].map(|user| tier.home(user))
+    };
+    assert_eq!(homes_with(&mut tier, "y"), [Some(OLD), None, None]);
+    assert_eq!(homes_with(&mut tier, "x"), [Some(OLD), Some(NEW), None]);
+    assert_eq!(homes_with(&mut tier, ""), [Some(OLD), None, None]);
+    for proxy in &tier.proxies {
+        fs::remove_file(proxy.site.path("state.domains")).unwrap();
+    }
+    assert_eq!(homes_with(&mut tier, ""), [Some(OLD); 3]);
+}
+
+#[test]
+fn the_first_history_of_domains_names_only_what_led_to_a_mailbox_at_the_time() {
+    let text = include_str!("../../golden/state/state.domains");
+    let history = DomainHistory::parse(text).unwrap();
+    assert_eq!(history.to_string(), text);
+    let names = |at| history.names_at(b"ann@example.org", at).join(&b' ');
+    assert_eq!(names(99), b"ann");
+    assert_eq!(names(200), b"ann ann@example.com");
+    assert_eq!(names(201), b"");
 }
