@@ -243,7 +243,7 @@ fn joining_seeds() {
 #[test]
 fn commands_stay_in_rare_races() {
     for seed in [
-        201, 241, 441, 456, 557, 902, 1353, 1367, 2309, 1541, 1550, 2255,
+        201, 241, 441, 456, 557, 902, 1353, 1367, 2309, 950, 1541, 1550, 2255,
     ] {
         assert_eq!(run(seed, false).violation, None, "seed {seed}");
     }

@@ -32,14 +32,13 @@ fn has_met_dovecot(mesh: &Mesh) -> bool {
     members.any(|member| !member.homing && member.id != mesh.me())
 }
 
-/// Whether a joining peer gets our block without stamps. A list from Dovecot's director lacks those of the last
-/// commands, so the peer would take its saved state for the later one.
+/// Whether a joining peer gets our block without stamps. A list that has just come from Dovecot's director lacks those
+/// of the last commands, so the peer would take its saved state for the later one.
 pub(crate) fn withholds_stamps(id: ConnId, mesh: &Mesh) -> bool {
     let now = mesh.now().mono;
     mesh.connection(id).is_some_and(PeerConnection::is_joining)
         && mesh.has_connection(|source| {
-            source.exchange().has_sent_unstamped_list
-                && (!source.knows(RingLevel::STAMPS) || is_young(source, now))
+            source.exchange().has_sent_unstamped_list && is_young(source, now)
         })
 }
 
