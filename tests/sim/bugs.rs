@@ -5,10 +5,11 @@
 use std::collections::BTreeSet;
 
 use homing_core::moves::State;
-use homing_core::ring::Now;
+use homing_core::ring::{Input, Now};
 use homing_wire::ring::MemberId;
 
 use crate::node::Process;
+use crate::world::World;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
@@ -44,6 +45,8 @@ pub enum Bug {
     NoSweep,
     /// A proxy serves for longer than its lease.
     LeaseOutlived,
+    /// A roll call that has overtaken the user table counts like any other.
+    ReverseCallConfirms,
     /// `backend enable` leaves the mark of a failover as it is.
     EnableUnheard,
     /// A backend counts as full without any session.
@@ -148,6 +151,30 @@ impl Bug {
             Bug::NoConnect => word == b"CONNECT",
             Bug::ProxiesUntold => word == b"DIRECTOR",
             _ => false,
+        }
+    }
+}
+
+impl World {
+    /// Hands a proxy its own reverse roll calls as if they had come round the ring in order.
+    pub fn mistake_reverse_calls(&mut self, n: usize, bytes: &[u8]) {
+        const REVERSE_FLAGS: &str = "\t6144\t";
+        let links = self.nodes[n]
+            .process
+            .iter()
+            .flat_map(|process| &process.links);
+        let accepted = Vec::from_iter(
+            links
+                .filter(|(_, (_, side))| *side == 1)
+                .map(|(conn, _)| *conn),
+        );
+        for line in String::from_utf8_lossy(bytes).split_inclusive('\n') {
+            if line.contains(REVERSE_FLAGS) && is_by(self.nodes[n].id, line.as_bytes()) {
+                let in_order = line.replace(REVERSE_FLAGS, "\t2048\t");
+                for &conn in &accepted {
+                    self.feed(n, Input::Received(conn, in_order.as_bytes()));
+                }
+            }
         }
     }
 }

@@ -86,7 +86,7 @@ impl World {
     }
 
     /// When the lease of a process ends, or has ended.
-    fn lease_end(&self, n: usize) -> u64 {
+    pub fn lease_end(&self, n: usize) -> u64 {
         let process = self.nodes[n].process.as_ref();
         process.map_or(0, |process| process.lease_end)
     }

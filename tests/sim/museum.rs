@@ -150,3 +150,10 @@ fn health_passes_discarded() {
 fn health_tie_blocks_flush() {
     assert_breaks_recovery(Bug::TieBlocksFlush, 110);
 }
+
+#[test]
+fn a_roll_call_that_overtakes_the_table_must_release_no_move() {
+    let broken = crate::large_rings::miss_moves;
+    assert_eq!(broken(Some(Bug::ReverseCallConfirms)), Some("S1 fenced"));
+    assert_eq!(broken(None), None);
+}

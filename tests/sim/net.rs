@@ -96,6 +96,8 @@ impl World {
         let Some(target) = self.listener(to) else {
             return self.after(there + back, Event::Failed(at, conn));
         };
+        let distance = self.topology.distance(n, target);
+        let (there, back) = (there + distance, back + distance);
         let node = &self.nodes[target];
         if node.dark || self.is_separated(n, target) {
             let next = if tries < SYN_RETRIES {
@@ -245,6 +247,7 @@ impl World {
             let Some(link) = self.links.get_mut(&id) else {
                 return;
             };
+            let (from, to) = (link.ends[side].at.node, link.ends[1 - side].at.node);
             let pipe = &mut link.pipes[side];
             let room = self.options.window.saturating_sub(pipe.unacked);
             let most = pipe.queue.len().min(room);
@@ -256,9 +259,12 @@ impl World {
                 Split::Anywhere => self.rng.between(1, most as u64).try_into().unwrap(),
                 Split::Crumbs => most.min(self.rng.pick(&[1, 3, 20, 100])),
             };
+            let slow_piece = self.topology.slow_piece(from, to, &pipe.queue[..size]);
+            let size = slow_piece.unwrap_or(size);
             let bytes = pipe.queue.drain(..size).collect();
             pipe.unacked += size;
-            pipe.last = pipe.last.max(arrives);
+            pipe.last = pipe.last.max(arrives + self.topology.distance(from, to));
+            pipe.last += slow_piece.map_or(0, |_| self.topology.line_time);
             pipe.wire.push_back((pipe.last, Piece::Bytes(bytes)));
             self.arm(id, side);
         }
@@ -339,6 +345,9 @@ impl World {
             at.node,
             bytes.escape_ascii()
         );
+        if self.bug == Some(Bug::ReverseCallConfirms) {
+            self.mistake_reverse_calls(at.node, bytes);
+        }
         self.feed(at.node, Input::Received(conn, bytes));
         self.pump(id, from);
         self.after(0, Event::Written(id, from));
@@ -431,7 +440,11 @@ impl World {
             .filter(|line| !line.is_empty())
         {
             let renews = self.options.fencing && line.starts_with(b"ROLL");
-            if line.starts_with(b"PING") || line.starts_with(b"PONG") || renews {
+            if line.starts_with(b"PING")
+                || line.starts_with(b"PONG")
+                || line == b"KEEPALIVE"
+                || renews
+            {
                 self.stats.pings += 1;
                 continue;
             }

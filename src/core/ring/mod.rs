@@ -90,7 +90,7 @@ use commands::{
     CommandQueue, Flushes, GracefulCommands, InterruptedCommands, QuietQuestions, Replies,
     TaskWaits, audit,
 };
-use leases::{Receipts, RollCalls};
+use leases::{Receipts, ReverseCalls, RollCalls};
 use locators::LocatorKeeper;
 use mesh::Mesh;
 use moves::UserMoves;
@@ -111,6 +111,7 @@ pub struct Ring {
     users: UserLines,
     feed: Feed,
     roll_calls: RollCalls,
+    reverse_calls: ReverseCalls,
     receipts: Receipts,
     votes: Votes,
     ballots: Ballots,
@@ -164,6 +165,7 @@ impl Ring {
             users: UserLines::default(),
             feed: Feed::default(),
             roll_calls: RollCalls::default(),
+            reverse_calls: ReverseCalls::default(),
             receipts: Receipts::default(),
             votes: Votes::default(),
             ballots: Ballots::default(),
@@ -255,6 +257,7 @@ impl Ring {
             self.tier.suspended(Duration::from_nanos(time));
         }
         self.check_lease(table);
+        self.tier.hold_new_users_if_outdated();
         // A listener for tasks may have come with a reload.
         if !self.task_waits.is_needed() && table.proxy().serves_tasks() {
             self.task_waits.set_needed();

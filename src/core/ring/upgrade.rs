@@ -157,6 +157,7 @@ impl Ring {
             queries: _,
             quiet: _,
             restored: _,
+            reverse_calls: _,
             is_excluded: _,
             is_leaving: _,
         } = self;

@@ -16,7 +16,7 @@ pub enum RingLevel {
     V8 = 8,
     /// Names and home records.
     V12 = 12,
-    /// Placement rules.
+    /// Placement rules, and reverse roll calls.
     V16 = 16,
 }
 
@@ -50,6 +50,10 @@ impl RingLevel {
     pub const HOME_RECORDS: Self = Self::V12;
     /// RULES.
     pub const RULES: Self = Self::V16;
+    /// ROLL from left to left, for the extension of a lease.
+    pub const REVERSE_ROLL: Self = Self::V16;
+    /// KEEPALIVE.
+    pub const KEEPALIVE: Self = Self::V16;
 
     /// The highest known level that the number in a peer's VERSION includes.
     pub fn announced(number: u32) -> RingLevel {

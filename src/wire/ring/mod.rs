@@ -227,6 +227,8 @@ pub enum Command<'a> {
     Answer(AnswerPart),
     /// `ASK-FIRST`: a proxy of the ring serves deliveries or commands, so `MAY-MOVE` comes before a planned move.
     AskFirst,
+    /// `KEEPALIVE`: the sender is still reading what came before a `PING`.
+    Keepalive,
     /// `MAY-MOVE`: is none under way for these users?
     MayMove(MayMove),
     /// `RECORD`: a suspension, a failover or a ban is set or lifted.

@@ -99,6 +99,8 @@ pub struct RollFlags {
     pub has_lasting_sessions: bool,
     /// The caller may be ending sessions when it gets this lease. Only the caller sets this.
     pub caller_is_ending: bool,
+    /// The line goes from left to left, and asks only for the extension of a lease. Only the caller sets this.
+    pub is_reverse: bool,
 }
 
 /// A `ROLL` line.
@@ -164,6 +166,7 @@ impl RollFlags {
             self.has_remarks,
             self.has_lasting_sessions,
             self.caller_is_ending,
+            self.is_reverse,
         ];
         flags
             .iter()
@@ -186,6 +189,7 @@ impl RollFlags {
             has_remarks: bit(9),
             has_lasting_sessions: bit(10),
             caller_is_ending: bit(11),
+            is_reverse: bit(12),
         }
     }
 }

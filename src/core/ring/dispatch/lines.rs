@@ -113,7 +113,7 @@ impl Ring {
             }
             Command::Me { id: who, time } => tier.mesh.me_received(id, who, time),
             Command::Process(token) => tier.mesh.token_received(id, token),
-            Command::Options => {}
+            Command::Options | Command::Keepalive => {}
             Command::Settings(theirs) => {
                 settings::received(id, &theirs, tier);
                 if let Some(rules) = &mut self.rules {
@@ -156,6 +156,11 @@ impl Ring {
                 if tier.sync_received(sync, table) {
                     self.become_synced(table);
                 }
+            }
+            Command::Roll(call) if call.flags.is_reverse => {
+                let grants = self.roll_calls.grants_mut();
+                self.reverse_calls
+                    .received(id, call, grants, &self.votes, tier)
             }
             Command::Roll(call) => {
                 if let Some(call) = self.roll_calls.received(id, &call, &mut tier.mesh) {

@@ -129,6 +129,7 @@ impl Ring {
             &mut self.tier,
             table,
         );
+        self.reverse_calls.call(&self.votes, &mut self.tier);
     }
 
     /// Last, so that nothing is kept back. Answers to queries yield to all other lines, and tunnels carry them all.
@@ -164,6 +165,7 @@ impl Ring {
             users,
             moves,
             roll_calls,
+            reverse_calls,
             receipts,
             records,
             homes,
@@ -193,6 +195,7 @@ impl Ring {
             users.next_deadline(),
             moves.next_deadline(tier),
             roll_calls.next_deadline(receipts.is_awaited(), moves, tier),
+            reverse_calls.next_deadline(tier),
             records.next_deadline(),
             homes.next_deadline(),
             failovers.next_deadline(),

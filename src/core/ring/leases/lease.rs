@@ -22,6 +22,8 @@ use homing_wire::ring::{Attendance, Fingerprint, MemberId, Remark, RollFlags};
 
 /// A roll call that was sent longer ago says nothing of who is in the ring now: two have been lost since.
 const RECENT: Duration = Duration::from_secs(3);
+/// A lease that has not been renewed for this long needs a reverse roll call.
+const OVERDUE: Duration = Duration::from_secs(4);
 
 /// Fencing as operators see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,6 +62,10 @@ pub(crate) struct Leases(Option<Lease>);
 struct Lease {
     /// When the lease expires that a majority has granted to this process.
     granted: Option<Mono>,
+    /// When the lease would expire without reverse roll calls. From then on users may be unknown here that have sessions.
+    informed_until: Option<Mono>,
+    /// The proxies of the last roll call that has passed a majority.
+    last_majority: BTreeSet<Fingerprint>,
     /// When the lease of the process before an upgrade expires. It covers the time until this one has joined.
     restored: Option<Mono>,
     /// Until then the kernel may still send what was written under an earlier lease, or by an earlier process.
@@ -121,6 +127,43 @@ impl Leases {
             && self
                 .until(mesh)
                 .is_none_or(|until| until <= mesh.now().mono)
+    }
+
+    /// When a reverse roll call must ask for an extension. A new process asks for none, as for no lease that covers
+    /// unknown sessions ([`Leases::declares_ending`]).
+    pub(super) fn extension_due(&self, mesh: &Mesh) -> Option<Mono> {
+        let lease = self.0.as_ref()?;
+        let until = lease.granted.filter(|_| mesh.standing().is_handshaked())?;
+        Some((until + OVERDUE - LEASE).max(lease.leftovers_until + MARGIN))
+    }
+
+    /// A reverse roll call that was sent at this time has passed a majority.
+    pub fn extend(&mut self, sent: Mono) {
+        if let Some(lease) = &mut self.0 {
+            lease.granted = lease.granted.map(|until| until.max(sent + LEASE));
+        }
+    }
+
+    /// False if a majority has closed the ring without this proxy. Its lease must expire then, so that moves go on.
+    pub(super) fn may_extend_lease_of(&self, proxy: MemberId) -> bool {
+        self.0.as_ref().is_none_or(|lease| {
+            lease.last_majority.is_empty() || lease.last_majority.contains(&fingerprint(proxy))
+        })
+    }
+
+    /// When [`Leases::take_outdated`] returns true.
+    pub fn informed_until(&self) -> Option<Mono> {
+        self.0.as_ref()?.informed_until
+    }
+
+    /// Returns true once when only reverse roll calls keep the lease.
+    pub fn take_outdated(&mut self, now: Mono) -> bool {
+        self.0.as_mut().is_some_and(|lease| {
+            lease
+                .informed_until
+                .take_if(|until| *until <= now)
+                .is_some()
+        })
     }
 
     /// Whether new users may be placed, as far as fencing has a say.
@@ -242,6 +285,7 @@ impl Leases {
         if let Some(lease) = &mut self.0 {
             lease.granted = lease.granted.map(|until| until - time);
             lease.restored = lease.restored.map(|until| until - time);
+            lease.informed_until = lease.informed_until.map(|until| until - time);
             lease.last_call = Mono(0);
             lease.witnesses = Witnesses::default();
         }
@@ -371,7 +415,11 @@ impl Leases {
             && is_majority(count_listed(&lease.present, mesh), mesh.listed().count());
         let is_granted = is_majority && outcome.may_get_lease && is_up_to_date(outcome, mesh);
         lease.is_backed = is_granted && outcome.serial >= lease.ring_since;
+        if is_majority {
+            lease.last_majority.clone_from(&lease.present);
+        }
         if is_granted {
+            lease.informed_until = Some(outcome.sent + LEASE);
             // The others must know of all sessions that the lease would prolong. A proxy without a lease has none,
             // and one with other backends may have ignored a move.
             let is_current = !flags.backends_differ && outcome.serial >= lease.users_told_since;

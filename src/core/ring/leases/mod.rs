@@ -6,6 +6,7 @@
 //! | `lease` | this proxy's lease |
 //! | `grants` | the leases that it has granted to others |
 //! | `roll_calls`, `detour` | sending, signing and passing on a roll call; the way round an older proxy |
+//! | `reverse` | the roll call that extends a lease while a user table is being sent |
 //! | `outcome` | what a roll call says when it is home |
 //! | `old_writers` | how long a change waits for the leases of others |
 //! | `barrier` | how long a move, a switch or an operator waits for the other proxies |
@@ -18,6 +19,7 @@ mod lease;
 mod old_writers;
 mod outcome;
 mod receipts;
+mod reverse;
 mod roll_calls;
 mod terms;
 
@@ -26,6 +28,7 @@ pub use lease::FencingStatus;
 pub(crate) use lease::{Leases, Renewal};
 pub(crate) use outcome::{EndingSessions, RollOutcome};
 pub(crate) use receipts::Receipts;
+pub(crate) use reverse::ReverseCalls;
 pub(crate) use roll_calls::RollCalls;
 pub use terms::RETRANSMIT;
 pub(crate) use terms::{

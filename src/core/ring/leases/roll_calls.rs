@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::detour;
 use super::grants::Grants;
 use super::outcome::{EndingSessions, RollOutcome, has_signed};
-use super::terms::{can_call_roll, fingerprint, guest_fingerprint};
+use super::terms::{SILENT_AFTER, can_call_roll, fingerprint, guest_fingerprint};
 use crate::Mono;
 use crate::ring::driver::{ConnId, Table};
 use crate::ring::mesh::Mesh;
@@ -18,7 +18,8 @@ use crate::ring::moves::UserMoves;
 use crate::ring::tier::TierState;
 use crate::ring::voters::Votes;
 use homing_wire::ring::{
-    Attendance, MAX_ROLL_PROXIES, MAX_ROLL_USERS, MemberId, Remark, RollCall, RollEntry, RollFlags,
+    Attendance, Fingerprint, MAX_ROLL_PROXIES, MAX_ROLL_USERS, MemberId, Remark, RollCall,
+    RollEntry, RollFlags,
 };
 
 /// The pause between roll calls that renew a lease, or that replace one that was lost.
@@ -47,7 +48,7 @@ pub(crate) struct RollCalls {
 }
 
 impl RollCalls {
-    /// The leases that this proxy has granted, for an upgrade.
+    /// The leases that this proxy has granted.
     pub fn grants_mut(&mut self) -> &mut Grants {
         &mut self.grants
     }
@@ -131,26 +132,16 @@ impl RollCalls {
         let has_untold_users = tier.mesh.caught_up_right(table).is_none();
         let is_ending = tier.has_fencing() && !moves.ending_sessions(tier, table).is_empty();
         self.last_sent = now;
-        let is_named = tier.mesh.is_named();
-        let call = RollCall {
-            caller: tier.mesh.me(),
-            number: tier.open_roll_call(has_untold_users),
-            hosts_hash: tier.backends().hosts_hash(),
-            flags: RollFlags {
-                caller_has_left: self.has_left,
-                has_remarks: tier.has_fencing(),
-                caller_is_ending: tier
-                    .leases()
-                    .declares_ending(is_ending || has_untold_users, now),
-                ..RollFlags::default()
-            },
-            proxies: Vec::new(),
-            ending: Vec::new(),
-            detour: None,
-            process: is_named.then(|| tier.mesh.token()),
-            voters: (is_named && tier.has_fencing()).then(|| votes.version()),
+        let number = tier.open_roll_call(has_untold_users);
+        let flags = RollFlags {
+            caller_has_left: self.has_left,
+            has_remarks: tier.has_fencing(),
+            caller_is_ending: tier
+                .leases()
+                .declares_ending(is_ending || has_untold_users, now),
+            ..RollFlags::default()
         };
-        self.pass_on(call, &mut tier.mesh);
+        self.pass_on(new_call(number, flags, votes, tier), &mut tier.mesh);
     }
 
     /// Sends a roll call to the right, or round it if that proxy is too old.
@@ -175,14 +166,8 @@ impl RollCalls {
             true => mesh.right(),
             false => mesh.left(),
         };
-        if from != Some(id) || !mesh.is_listed(call.caller) {
+        if from != Some(id) || !is_of_known_caller(call, mesh) {
             return None;
-        }
-        if let Some(token) = call.process {
-            if call.caller == mesh.me() && token != mesh.token() {
-                return None;
-            }
-            mesh.note_caller(call.caller, token);
         }
         let mut call = detour::follow(call.clone(), mesh)?;
         if call.caller == mesh.me() {
@@ -246,7 +231,7 @@ impl RollCalls {
         }
     }
 
-    /// Signs a roll call of ours that is home. `None`: it is not waited for.
+    /// Signs a roll call of ours that is home. `None`: it is not waited for, or outdated.
     pub fn close(
         &mut self,
         mut call: RollCall,
@@ -255,6 +240,10 @@ impl RollCalls {
         tier: &mut TierState,
     ) -> Option<RollOutcome> {
         let question = tier.questions.close_roll_call(call.number)?;
+        // One grant of an extended lease may have expired before the line came by, and the next one followed behind it.
+        if tier.has_fencing() && tier.now().mono.duration_since(question.sent) >= SILENT_AFTER {
+            return None;
+        }
         self.sign(&mut call, ending, votes, tier);
         Some(RollOutcome {
             serial: question.serial,
@@ -274,10 +263,7 @@ impl RollCalls {
         tier: &TierState,
     ) -> bool {
         let own = RollEntry {
-            proxy: match votes.counts_in(call, &tier.mesh) {
-                true => fingerprint(tier.mesh.me()),
-                false => guest_fingerprint(&tier.mesh),
-            },
+            proxy: signature(call, votes, &tier.mesh),
             attendance: match ending.is_empty() && !tier.switches().has_unsaved(tier.records()) {
                 true => Attendance::Present,
                 false => Attendance::Busy,
@@ -313,6 +299,45 @@ impl RollCalls {
         } else {
             (!self.grants.are_complete(now)).then_some(Remark::Restarted)
         }
+    }
+}
+
+/// A roll call of ours that nobody has signed.
+pub(super) fn new_call(number: u32, flags: RollFlags, votes: &Votes, tier: &TierState) -> RollCall {
+    let is_named = tier.mesh.is_named();
+    RollCall {
+        caller: tier.mesh.me(),
+        number,
+        hosts_hash: tier.backends().hosts_hash(),
+        flags,
+        proxies: Vec::new(),
+        ending: Vec::new(),
+        detour: None,
+        process: is_named.then(|| tier.mesh.token()),
+        voters: (is_named && tier.has_fencing()).then(|| votes.version()),
+    }
+}
+
+/// Whether the caller is listed, and is no other process under our name. Notes the process of a named caller.
+pub(super) fn is_of_known_caller(call: &RollCall, mesh: &mut Mesh) -> bool {
+    if !mesh.is_listed(call.caller) {
+        return false;
+    }
+    if let Some(token) = call.process {
+        if call.caller == mesh.me() && token != mesh.token() {
+            return false;
+        }
+        mesh.note_caller(call.caller, token);
+    }
+    true
+}
+
+/// What stands for this process in a roll call.
+pub(super) fn signature(call: &RollCall, votes: &Votes, mesh: &Mesh) -> Fingerprint {
+    if votes.counts_in(call, mesh) {
+        fingerprint(mesh.me())
+    } else {
+        guest_fingerprint(mesh)
     }
 }
 

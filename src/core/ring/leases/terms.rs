@@ -6,8 +6,8 @@ use std::time::Duration;
 use crate::ring::mesh::Mesh;
 use homing_wire::ring::{Fingerprint, MemberId, RingLevel};
 
-/// A lease lasts this long from the sending of its roll call. A ring closes round a dead proxy in 8 s, plus 1.5 s for
-/// each further one and a handshake. The others must not lose their leases meanwhile.
+/// A lease lasts this long from the sending of its roll call. A dead neighbour is given up after 8 s, and the next
+/// living proxy is found within 5 s more. A reverse roll call can then extend the lease.
 pub(crate) const LEASE: Duration = Duration::from_secs(20);
 /// The kernel of a fenced proxy may retransmit for this long after its lease.
 pub const RETRANSMIT: Duration = Duration::from_secs(10);

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::connection::{Dial, PeerConnection};
+use super::connection::{ANSWER, Dial, PeerConnection};
 use super::{Mesh, MeshEvent};
 use crate::Mono;
 use crate::members::Unreachable;
@@ -16,6 +16,9 @@ const GRACE_PAUSE: Duration = Duration::from_secs(1);
 /// The shortest time between two dials of one proxy. One that accepts a connection and closes it would be dialled
 /// without a pause otherwise.
 const DIAL_PAUSE: Duration = Duration::from_secs(1);
+/// A search among silent proxies goes through the whole list in this time. So the ring closes round any minority in half
+/// of it, long before a lease expires.
+const SEARCH_TIME: Duration = Duration::from_millis(7500);
 
 impl Mesh {
     /// Dials the next proxy while there is no right, and none that was dialled may still answer soon.
@@ -35,8 +38,23 @@ impl Mesh {
     /// Until when the proxies that were dialled are waited for before the next one is dialled as well.
     fn answer_expected_until(&self) -> Option<Mono> {
         let dialled = self.connections.values().filter(|peer| peer.is_dialler());
-        let until = dialled.map(PeerConnection::answer_expected_until).max();
+        let patience = self.patience();
+        let until = dialled
+            .map(|peer| peer.answer_expected_until(patience))
+            .max();
         until.filter(|&until| until > self.now.mono)
+    }
+
+    /// How long a dial is the last one. After one silent proxy a whole site may follow.
+    fn patience(&self) -> Duration {
+        let is_silent = |peer: &PeerConnection| {
+            peer.is_dialler() && !peer.is_introduced() && peer.age(self.now.mono) >= ANSWER
+        };
+        if !self.connections.any(is_silent) {
+            return ANSWER;
+        }
+        let proxies = u32::try_from(self.members.iter().len()).unwrap_or(u32::MAX);
+        ANSWER.min(SEARCH_TIME / proxies)
     }
 
     /// Dials the best proxy that has not failed lately, and none twice before all others.

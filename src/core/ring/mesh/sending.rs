@@ -145,6 +145,8 @@ impl Mesh {
         if !peer.end_read(splitter, points, self.now.mono) {
             self.blame(id);
             self.close(id, "Flood: no director has so much to say", Level::Error);
+        } else if peer.needs_keepalive(self.now.mono) {
+            self.send_ahead(id, &Command::Keepalive);
         }
     }
 

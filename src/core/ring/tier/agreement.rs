@@ -223,6 +223,19 @@ impl TierState {
         renewal
     }
 
+    /// A reverse roll call of ours that was sent at this time has passed a majority.
+    pub fn extend_lease(&mut self, sent: Mono) {
+        self.leases.extend(sent);
+    }
+
+    /// An extended lease places no new user: the entry may have expired here while its refresh could not arrive. As
+    /// after a change of backends, a roll call must first pass every proxy that may serve.
+    pub fn hold_new_users_if_outdated(&mut self) {
+        if self.leases.take_outdated(self.now().mono) {
+            self.doubt_backends();
+        }
+    }
+
     /// This proxy has joined a ring, and with fencing has its first lease.
     pub fn begin_lease(&mut self) {
         self.leases.begin(&mut self.mesh);

@@ -124,6 +124,7 @@ impl TierState {
             self.rounds.next_deadline(),
             self.questions.next_deadline(),
             self.leases.until(&self.mesh),
+            self.leases.informed_until(),
         ];
         deadlines.into_iter().flatten().min()
     }

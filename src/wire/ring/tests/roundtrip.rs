@@ -191,7 +191,7 @@ fn a_line_of_level_5() -> BoxedStrategy<Command<'static>> {
         });
     let proxies = prop::collection::vec(a_roll_entry(), MAX_ROLL_PROXIES);
     let ending = prop::collection::vec(any::<Hash>(), MAX_ROLL_USERS);
-    let numbers = any::<(u32, u32, [bool; 12], Option<u8>)>();
+    let numbers = any::<(u32, u32, [bool; 13], Option<u8>)>();
     let roll = (an_id(), numbers, proxies, ending).prop_map(
         |(caller, (number, hosts_hash, flags, detour), proxies, ending)| RollCall {
             caller,
@@ -212,6 +212,7 @@ fn a_line_of_level_5() -> BoxedStrategy<Command<'static>> {
                 has_remarks: flags[9],
                 has_lasting_sessions: flags[10],
                 caller_is_ending: flags[11],
+                is_reverse: flags[12],
             },
             proxies,
             ending,
@@ -292,7 +293,13 @@ fn a_line_about_tasks() -> BoxedStrategy<Command<'static>> {
     });
     let name =
         "[a-z]{1,9}(\\.[a-z]{1,9}){0,3}".prop_map(|name| Command::Name(name.parse().unwrap()));
-    prop_oneof![Just(Command::AskFirst), question, name].boxed()
+    prop_oneof![
+        Just(Command::AskFirst),
+        Just(Command::Keepalive),
+        question,
+        name
+    ]
+    .boxed()
 }
 
 fn a_line_about_homes() -> BoxedStrategy<Command<'static>> {

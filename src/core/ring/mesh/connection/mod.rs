@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `handshake` | its steps from TCP to DONE, and what the peer has proved |
 //! | `traffic`, `tally` | its bytes in both directions; what is counted of them |
-//! | `timeouts` | when it is pinged, probed or given up |
+//! | `timeouts`, `keepalive` | when it is pinged, probed or given up; when it says that it still reads |
 //! | `segments` | its end of a tunnel |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,15 +20,17 @@ use homing_wire::line::Splitter;
 use homing_wire::ring::{Context, MemberId, ProcessToken, RingLevel, Role, Settings, Stage};
 
 mod handshake;
+mod keepalive;
 mod segments;
 mod tally;
 mod timeouts;
 mod traffic;
 
 pub(super) use handshake::TlsStep;
+use keepalive::Keepalive;
 pub(super) use segments::{Arrival, MAX_HOPS, Tunnel};
 use tally::Tally;
-pub(super) use timeouts::Due;
+pub(super) use timeouts::{ANSWER, Due};
 
 /// What a peer has said in its VERSION line. All is zero before that line.
 #[derive(Clone, Copy, Debug, Default)]
@@ -109,6 +111,7 @@ pub(crate) struct PeerConnection {
     clock: PeerClock,
     tally: Tally,
     meter: Meter,
+    keepalive: Keepalive,
     /// When the connection was dialled or accepted.
     since: Mono,
     last_input: Mono,
@@ -173,6 +176,7 @@ impl PeerConnection {
             clock: PeerClock::default(),
             tally: Tally::default(),
             meter: Meter::new(now),
+            keepalive: Keepalive::default(),
             since: now,
             last_input: now,
             is_connected: role == Role::Acceptor,

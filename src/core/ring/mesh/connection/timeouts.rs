@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::PeerConnection;
 use crate::Mono;
 use crate::ring::driver::{ConnId, Limits, Now};
-use homing_wire::ring::{Load, Role};
+use homing_wire::ring::{Load, RingLevel, Role};
 
 /// The wait for a TCP connection. The kernel has asked three times by then.
 const DIAL_LIMIT: Duration = Duration::from_secs(4);
@@ -20,7 +20,7 @@ const ME_LIMIT_HOMING: Duration = Duration::from_secs(4);
 const ME_LIMIT_IN_ALL: Duration = Duration::from_mins(1);
 /// A proxy that is dialled says ME within milliseconds. After this long the next one is dialled as well. The first
 /// that answers is taken, and replaced when a better one answers.
-const ANSWER: Duration = Duration::from_millis(1500);
+pub(crate) const ANSWER: Duration = Duration::from_millis(1500);
 /// When a handshake has stalled for this long, the next proxy is dialled as well.
 const STANDSTILL: Duration = Duration::from_secs(6);
 
@@ -43,7 +43,8 @@ const PING_NOT_SYNCED: Duration = Duration::from_secs(1);
 /// A Homing proxy that is silent for this long after a PING is given up, whatever the settings allow. Changes of
 /// backends wait for it, and new users for them.
 const SILENT_HOMING: Duration = Duration::from_secs(6);
-/// [`SILENT_HOMING`] does not apply to a peer that was sent this many bytes since its last input: PING is behind them.
+/// [`SILENT_HOMING`] does not apply to a peer without KEEPALIVE that was sent this many bytes since its last input:
+/// PING is behind them.
 const MUCH_UNHEARD: u64 = 256 << 10;
 
 /// After this silence behind a PING the connection may be dead although the proxy lives. A Homing proxy is
@@ -217,13 +218,13 @@ impl PeerConnection {
         Some(timeout.due)
     }
 
-    /// Until when a proxy that was dialled is the only one that is waited for.
-    pub fn answer_expected_until(&self) -> Mono {
+    /// Until when a proxy that was dialled is the only one that is waited for. `patience` is the time for its ME.
+    pub fn answer_expected_until(&self, patience: Duration) -> Mono {
         match self.is_introduced() {
             true => self.progress + STANDSTILL,
             // The dial before it has had that time.
             false if self.tunnel.is_some() => self.since,
-            false => self.since + ANSWER,
+            false => self.since + patience,
         }
     }
 
@@ -306,9 +307,11 @@ impl PeerConnection {
             return Timeout::new(at, Due::Ping);
         };
         let unheard = self.tally.queued() - self.queued_at_input;
-        let idle = match self.is_homing() && unheard < MUCH_UNHEARD {
-            true => limits.ping_idle.min(SILENT_HOMING),
-            false => limits.ping_idle,
+        let would_answer = unheard < MUCH_UNHEARD || self.knows(RingLevel::KEEPALIVE);
+        let idle = if self.is_homing() && would_answer {
+            limits.ping_idle.min(SILENT_HOMING)
+        } else {
+            limits.ping_idle
         };
         let silent_since = self.last_input.max(ping);
         let silent = Timeout::new(silent_since + idle, Due::GiveUp("Ping timeout"));

@@ -72,6 +72,11 @@ impl PeerConnection {
         self.meter.spend(points, now) && !is_endless
     }
 
+    /// Whether we have only read for so long that the peer must be sent KEEPALIVE.
+    pub fn needs_keepalive(&mut self, now: Mono) -> bool {
+        self.keepalive.is_due(&self.tally, now)
+    }
+
     /// The driver has written, and `unsent` bytes still wait.
     pub fn written(&mut self, unsent: usize, now: Now) {
         if self.unsent > 0 && self.all_users_sent.is_some() {
