@@ -146,7 +146,8 @@ impl Stats {
         let help = "Lookups that got a backend.";
         out.family("homing_lookups_answered", Kind::Counter, help);
         out.samples("socket", sockets.iter().zip(self.answered));
-        let help = "Lookups that failed temporarily at their deadline, by what they waited for.";
+        let help = "Lookups that failed temporarily at their deadline, by what they waited for. Leaves out auth's own time, and the \
+                    logins of mail clients at Homing's own listeners.";
         out.family("homing_lookups_timed_out", Kind::Counter, help);
         out.samples("reason", delays.iter().zip(self.timed_out));
         let help = "Lookups of new users that failed temporarily at once.";
@@ -166,7 +167,8 @@ impl Stats {
         out.counter("homing_auth_connections_lost", help, self.auth_lost);
         let help = "Lookups that are waiting.";
         out.gauge("homing_lookups_waiting", help, self.parked);
-        let help = "From reading auth's reply to having written the response, of lookups that did not wait.";
+        let help = "From reading auth's reply to having written the response, of lookups that did not wait. \
+                    Leaves out auth's own time, and the time before its reply was read.";
         out.family("homing_lookup_latency_seconds", Kind::Histogram, help);
         for (socket, nanos) in sockets.iter().zip(&self.latency) {
             out.durations(&[("socket", socket)], nanos, &LATENCY_BOUNDS);

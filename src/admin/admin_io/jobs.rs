@@ -150,7 +150,8 @@ impl Jobs {
                     None => cores.counted(),
                 };
                 let logins = daemon.mail.counts.timer.read(core);
-                let rows = rows::histograms(cores.count() as u64, &counted, &logins);
+                let queued = daemon.mail.counts.queue_timer.read(core);
+                let rows = rows::histograms(cores.count() as u64, &counted, &logins, &queued);
                 Message::Counted(ticket, rows)
             });
             self.asks += usize::from(begun);

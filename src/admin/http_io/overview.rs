@@ -79,7 +79,8 @@ pub(super) async fn histograms(call: Call) -> Answer {
         }
     };
     let logins = call.app.daemon.mail.counts.timer.read(core);
-    json(&doc::Histograms::of(&sum, &logins, counts))
+    let queued = call.app.daemon.mail.counts.queue_timer.read(core);
+    json(&doc::Histograms::of(&sum, &logins, &queued, counts))
 }
 
 pub(super) async fn settings(call: Call) -> Answer {

@@ -186,18 +186,26 @@ pub struct Histograms {
     pub delay: Vec<Quantiles>,
     /// Successful logins at Homing's own proxy, by protocol: from the password to the backend's OK.
     pub logins: Vec<Quantiles>,
+    /// The time of logins in Homing's queues, by protocol, without the delays for wrong passwords.
+    pub queues: Vec<Quantiles>,
 }
 
 impl Histograms {
     /// The histograms of one serving core or of all. `counts`: whether every step is told.
-    pub fn of(stats: &Stats, logins: &LoginTimes, counts: bool) -> Histograms {
+    pub fn of(stats: &Stats, logins: &LoginTimes, queued: &LoginTimes, counts: bool) -> Histograms {
         let latency = Socket::ALL.iter().zip(&stats.latency);
         let delay = DelayReason::ALL.iter().zip(&stats.delay);
-        Histograms {
-            logins: logins
+        let by_protocol = |times: &LoginTimes| {
+            times
                 .iter()
-                .map(|(of, it)| Quantiles::of((*of).to_owned(), it, counts))
-                .collect(),
+                .map(|(protocol, histogram)| {
+                    Quantiles::of((*protocol).to_owned(), histogram, counts)
+                })
+                .collect()
+        };
+        Histograms {
+            logins: by_protocol(logins),
+            queues: by_protocol(queued),
             latency: latency
                 .map(|(of, it)| Quantiles::of(of.name().to_owned(), it, counts))
                 .collect(),

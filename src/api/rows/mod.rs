@@ -101,7 +101,12 @@ pub fn logins(availability: &Availability) -> Vec<LoginsRow> {
 }
 
 /// The rows of HOMING-HISTOGRAMS. `total`: how many serving cores there are.
-pub fn histograms(total: u64, counted: &Counted, logins: &LoginTimes) -> Vec<HistogramRow> {
+pub fn histograms(
+    total: u64,
+    counted: &Counted,
+    logins: &LoginTimes,
+    queued: &LoginTimes,
+) -> Vec<HistogramRow> {
     let cores = HistogramRow::Cores {
         total,
         counted: counted.by_core.len() as u64,
@@ -119,10 +124,15 @@ pub fn histograms(total: u64, counted: &Counted, logins: &LoginTimes) -> Vec<His
     });
     let protocols = logins.iter();
     let protocols = protocols.map(|(name, it)| counts("protocol", (*name).to_owned(), it));
+    // With the protocol's bare name, `homing histogram imap` would choose both rows.
+    let queues = queued
+        .iter()
+        .map(|(name, times)| counts("queue", format!("{name}-queue"), times));
     std::iter::once(cores)
         .chain(sockets)
         .chain(delays)
         .chain(protocols)
+        .chain(queues)
         .collect()
 }
 

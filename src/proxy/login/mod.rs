@@ -9,6 +9,7 @@
 //! | `client` | what the client sends, and its TLS |
 //! | `place` | finds the user's backend, confirms and claims it, and follows a move |
 //! | `backend` | the connection to that backend |
+//! | `queue_time` | how long it has waited in the proxy's queues |
 //! | `report` | the log, the metrics and the list of failures |
 //! | `outcome` | what the login adds to the verdict of the tier |
 //! | `password` | the turn at the password check, and the question to the auth service |
@@ -24,6 +25,7 @@ mod handshake;
 mod outcome;
 mod password;
 mod place;
+mod queue_time;
 mod report;
 mod route;
 mod state;

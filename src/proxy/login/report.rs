@@ -25,6 +25,15 @@ impl Login {
         for event in self.session.take_events() {
             let link = context.link;
             link.counts().login(link.thread, protocol, &event);
+            if !matches!(
+                event,
+                Event::Again { .. } | Event::TlsRequired { .. } | Event::Aborted { .. }
+            ) {
+                let waited = self.queue_time.take(context.now);
+                link.counts()
+                    .queue_timer
+                    .record(link.thread, protocol, waited);
+            }
             match &event {
                 Event::Started { after, .. } => self.record_success(*after, context),
                 Event::Again { .. } if event.is_user_limit() => self.has_backend_error = false,

@@ -16,6 +16,7 @@ use homing_tls::Stream;
 use super::backend_queue::BackendQueue;
 use super::handshake::{Handshake, before_handshake};
 use super::password::PasswordState;
+use super::queue_time::QueueTime;
 use crate::config::Service;
 use crate::limits::budget::Budget;
 use crate::metrics::waiting_logins::WaitingLoginGuard;
@@ -75,6 +76,7 @@ pub(crate) struct Login {
     /// When the login may ask a backend, among the logins of its user.
     pub(super) user_turn: Turn,
     pub(super) queue: BackendQueue,
+    pub(super) queue_time: QueueTime,
     pub(super) undecided: Option<Undecided>,
     /// Lets a move find it, from the choice of a backend until it leaves that. `None` too if the user is not placed.
     pub(super) pending: Option<LoginGuard>,
@@ -122,6 +124,7 @@ impl Login {
             search: PlaceSearch::default(),
             user_turn: Turn::default(),
             queue: BackendQueue::default(),
+            queue_time: QueueTime::default(),
             undecided: None,
             pending: None,
             entered: None,

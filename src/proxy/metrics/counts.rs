@@ -37,6 +37,9 @@ const LOGIN_BOUNDS: [f64; 13] = [
     0.001, 0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0,
 ];
 
+/// Bounds of the buckets of the time in queues, in seconds: up to the time at which clients give up.
+const QUEUE_BOUNDS: [f64; 11] = [0.001, 0.01, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0, 30.0];
+
 /// Counts of logins by protocol and result.
 pub type Logins = BTreeMap<(&'static str, &'static str), u64>;
 /// Protocol, and why a try at a backend failed.
@@ -96,6 +99,8 @@ struct Counters {
 pub struct Counts {
     /// How long successful logins took.
     pub timer: LoginTimer,
+    /// How long logins waited in the proxy's queues, whatever their result.
+    pub queue_timer: LoginTimer,
     stripes: [CachePadded<Mutex<Counters>>; STRIPES],
     loads: Mutex<BTreeMap<usize, ThreadLoad>>,
     trust: Mutex<BTreeMap<BackendId, Trust>>,
@@ -323,10 +328,17 @@ impl Counts {
             "Successful TLS handshakes with mail clients: full, or resumed by a session ticket.";
         let (kinds, secured) = (("kind", &HANDSHAKE_KINDS[..]), self.sum(|it| &it.secured));
         by_protocol("homing_mail_tls_handshakes", help, kinds, secured);
-        let help = "Successful logins of mail clients: from the password to the backend's OK.";
+        let help = "Successful logins of mail clients: from the password to the backend's OK. Leaves out the time up to \
+                    the auth service's reply, and up to the end of a queue for the password check or the backend.";
         out.family("homing_mail_login_duration_seconds", Kind::Histogram, help);
         for (protocol, nanos) in self.timer.read(None) {
             out.durations(&[("protocol", protocol)], &nanos, &LOGIN_BOUNDS);
+        }
+        let help = "Time of each login in Homing's queues: for the greeting, TLS, the password check, placement and the \
+                    backend. Leaves out delays for wrong passwords, the kernel's listen queue, and servers' response times.";
+        out.family("homing_mail_login_queue_seconds", Kind::Histogram, help);
+        for (protocol, nanos) in self.queue_timer.read(None) {
+            out.durations(&[("protocol", protocol)], &nanos, &QUEUE_BOUNDS);
         }
         let help = "Failed TLS handshakes with mail clients, by the highest version that the client offered.";
         out.family("homing_mail_tls_failures", Kind::Counter, help);
@@ -388,7 +400,8 @@ impl Counts {
                 true,
             );
         }
-        let help = "Login time at the backend, from the password to its OK: the last login, and the 99th percentile.";
+        let help = "Login time at the backend, from the password to its OK: the last login, and the 99th percentile. \
+                    Leaves out the queue for the backend, and logins that failed or were retried.";
         out.family("homing_mail_backend_login_seconds", Kind::Gauge, help);
         for (backend, took) in self.times().into_iter().take(BACKENDS_MAX) {
             for (of, micros) in [("last", took.last), ("p99", took.p99)] {

@@ -35,7 +35,7 @@ impl LoginTimer {
             .get_or_init(|| (0..threads).map(|_| Protocol::ALL.map(steps)).collect());
     }
 
-    /// A login has succeeded, so long after its password.
+    /// Records the time of one login.
     pub(crate) fn record(&self, thread: usize, protocol: Protocol, took: Duration) {
         let step = step_of(clock::nanos(took).min(LONGEST_NANOS));
         if let Some(own) = self.0.get().and_then(|all| all.get(thread)) {

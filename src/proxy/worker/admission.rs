@@ -299,10 +299,12 @@ impl Worker {
         } else {
             Width::Initial
         };
-        let Ok(login) = Login::new(fd, key, service, peer, width, &mut self.thread.context(now))
+        let Ok(mut login) =
+            Login::new(fd, key, service, peer, width, &mut self.thread.context(now))
         else {
             return;
         };
+        login.queued_since(arrived);
         place.insert(Connection::Login(login));
         self.keys_used = self.keys_used.max(key + 1);
         let slots = match takes_slot {

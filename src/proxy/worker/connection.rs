@@ -73,10 +73,13 @@ impl Connection {
         context: &mut SessionContext<'_>,
         handler: impl FnOnce(&mut Login, &mut SessionContext<'_>) -> ControlFlow<LoginEnd>,
     ) {
-        if let Connection::Login(login) = self
-            && let Break(end) = handler(login, context)
-            && let Connection::Login(login) = replace(self, Connection::Closed)
-        {
+        let Connection::Login(login) = self else {
+            return;
+        };
+        let Break(end) = handler(login, context) else {
+            return login.update_queue_time(context.now);
+        };
+        if let Connection::Login(login) = replace(self, Connection::Closed) {
             self.end_login(*login, end, context);
         }
     }

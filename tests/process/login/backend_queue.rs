@@ -8,7 +8,7 @@ use nix::sys::signal::Signal;
 
 use crate::process::limits::login_storms::address;
 use crate::process::limits::silent_clients::connect_from;
-use crate::process::rig::stage::{Stage, give, lone};
+use crate::process::rig::stage::{Stage, give, list, lone, metric};
 use homing_kit::imap_backend::OFFER;
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::wait_until;
@@ -93,4 +93,43 @@ fn logins_wait_in_their_order_for_a_slow_backend_and_for_no_other() {
     waiting.into_iter().for_each(|it| expect_at(it, 0));
     assert_eq!(slow.most_logins(), LIMIT + 1);
     wait_queues(&stage, [0, 0]);
+}
+
+#[test]
+fn the_wait_for_a_backend_is_in_a_histogram_and_the_delay_for_a_wrong_password_is_not() {
+    const WAIT: Duration = Duration::from_millis(1100);
+    let stage = Stage::with_offers(&[OFFER], |site| {
+        lone(site).set("mail_backend_max_logins", "1")
+    });
+    let queue = |part: &str| {
+        metric(
+            &stage.homing.site,
+            &format!("homing_mail_login_queue_seconds_{part}{{protocol=\"imap\"}}"),
+        )
+    };
+    let held = stage.backends[0].hold_logins();
+    let clients = ["ann", "ben", "cy"].map(|name| begin(&stage, name));
+    wait_until("two logins wait", || {
+        stage
+            .metrics("homing_mail_backend_logins_waiting{")
+            .iter()
+            .any(|line| line.ends_with(" 2.0"))
+    });
+    std::thread::sleep(WAIT);
+    drop(held);
+    clients.into_iter().for_each(|client| expect_at(client, 0));
+    let waited = queue("sum");
+    assert_eq!(queue("count"), 3.0);
+    assert!(waited > 2.0, "{waited}");
+    let rows = list(&stage.homing, &["histogram", "imap-queue"]);
+    assert!(rows[0]["p50"].as_u64() > Some(1_000_000_000), "{rows:?}");
+
+    // The refusal is delayed, and the next login of the address waits for the end of that penalty.
+    let mut guesser = Client::over(connect_from(address(0), stage.imap)).0;
+    guesser.send(b"a LOGIN dora wrong\r\n");
+    wait_until("the backend refuses", || queue("count") == 4.0);
+    expect_at(begin(&stage, "emil"), 0);
+    assert!(guesser.line().starts_with("a NO"));
+    assert_eq!(queue("count"), 5.0);
+    assert!(queue("sum") - waited < 1.0, "{}", queue("sum"));
 }

@@ -432,7 +432,7 @@ pub(crate) struct WhyArgs {
 pub(crate) struct HistogramArgs {
     #[command(flatten)]
     pub(crate) common: AdminOptions,
-    /// Only these: imap, pop3, login, userdb, "weak user" and so on; protocols, sockets or delays are all of a kind.
+    /// Only these: imap, pop3, login, userdb, "weak user" and so on; protocols, queues, sockets or delays are all of a kind.
     #[arg(value_name = "NAME")]
     pub(crate) names: Vec<String>,
     /// Only those of this serving core, from 0 on.
