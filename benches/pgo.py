@@ -96,7 +96,7 @@ def record(folder: pathlib.Path) -> None:
 
 def train() -> None:
     proxy_rig.descriptors()
-    with tempfile.TemporaryDirectory() as name, proxy_rig.backends(LOAD):
+    with tempfile.TemporaryDirectory() as name, proxy_rig.backends(proxy_rig.RELEASE / "loadgen"):
         folder = pathlib.Path(name)
         # Homing writes as nobody. All processes of one program add to one file.
         shutil.chown(folder, "nobody")

@@ -30,7 +30,7 @@ import proxy_rig
 import proxy_site
 import proxy_targets
 import proxy_upgrade
-from proxy_rig import RELEASE, Clients, Running, Target, cpu, memory, turns
+from proxy_rig import Clients, Running, Target, cpu, memory, turns
 from proxy_targets import RELAY
 
 HEADING = "## Mail proxies"
@@ -236,7 +236,6 @@ def arguments() -> argparse.ArgumentParser:
     parser.add_argument("--targets", help="some of them: homing," + ",".join(target.name for target in OTHERS))
     parser.add_argument("--only", help="cases that begin so, such as login,idle,cores")
     proxy_rig.add_programs(parser)
-    parser.add_argument("--loadgen", type=pathlib.Path, default=RELEASE / "loadgen")
     return parser
 
 
@@ -269,7 +268,7 @@ def main() -> None:
     names = {target.name for target in targets}
     if set(cases) - {"cores", "deliver", "upgrade"} and any(target.inside for target in targets):
         proxy_targets.install()
-    with proxy_rig.backends(options.program) as backends:
+    with proxy_rig.backends(options.loadgen) as backends:
         if found := measure(wanted, targets, options):
             print(text := tables(found, targets))
             # Some rows alone would take the others out of the section.

@@ -79,6 +79,7 @@ def add_programs(parser: argparse.ArgumentParser, load: bool = True) -> None:
     parser.add_argument("--beside", type=pathlib.Path, help="another build of Homing, to compare")
     if load:
         parser.add_argument("--program", type=pathlib.Path, default=RELEASE / "examples/mail_proxies", help="the load")
+        parser.add_argument("--loadgen", type=pathlib.Path, default=RELEASE / "loadgen", help="has the mock backends")
 
 
 def builds(options: argparse.Namespace) -> list[Target]:
@@ -242,10 +243,12 @@ def turns(targets: list[Target], rounds: int) -> Iterator[Target]:
 
 
 @contextlib.contextmanager
-def backends(program: pathlib.Path, login_seconds: int = 0) -> Iterator[int]:
-    """Runs the mock backends, and gives their process ID. `mail_proxies` says what each port offers."""
-    addresses = [f"{ip}:{port}" for port in (143, 993, 2143, 3143) for ip in BACKENDS]
-    words = ["taskset", "-c", "0", str(program), "backends", str(login_seconds), *addresses]
+def backends(loadgen: pathlib.Path, login_seconds: int = 0) -> Iterator[int]:
+    """Runs the mock backends, and gives their process ID."""
+    ports = {"imap": 143, "imaps": 993, "imap-starttls": 2143, "imap-terse": 3143}
+    words = ["taskset", "-c", "0", str(loadgen), "mock-backends", f"--login-delay={login_seconds}",
+             f"--listen=nginx-auth:{BACKENDS[0]}:8143",
+             *(f"--listen={kind}:{BACKENDS[0]}-{BACKENDS[-1]}:{port}" for kind, port in ports.items())]
     with subprocess.Popen(words, stdout=subprocess.PIPE, text=True) as process:
         try:
             assert process.stdout

@@ -145,7 +145,7 @@ def raise_limits(guest: Guest, sessions: int) -> None:
 
 def start_backends(guest: Guest, count: int) -> list[str]:
     backends = [f"{proxy_rig.NET}.2.{number}" for number in range(1, count + 1)]
-    guest.run(f"setsid mail_proxies backends 0 {' '.join(f'{ip}:143' for ip in backends)} >/tmp/backends 2>&1 &")
+    guest.run(f"setsid loadgen mock-backends --listen imap:{backends[0]}-{backends[-1]}:143 >/tmp/backends 2>&1 &")
     wait_until("the backends listen", lambda: "ready" in guest.run("cat /tmp/backends"))
     return backends
 
@@ -153,7 +153,7 @@ def start_backends(guest: Guest, count: int) -> list[str]:
 def measure(sessions: int, idle: int, options: argparse.Namespace, directory: pathlib.Path) -> Run:
     run, patience = Run(sessions), PATIENCE + sessions / 20
     machine = Machine(System("bookworm"), options.cpus, 1024 + (sessions * BYTES_OF_A_SESSION >> 20))
-    with Guest(machine, [options.homing, options.program], directory) as guest:
+    with Guest(machine, [options.homing, options.program, options.loadgen], directory) as guest:
         guest.run("sysctl -qw net.ipv4.ip_local_port_range='1024 65535'")
         # Both sizes have the same backends, so that a drain moves the same share.
         backends = start_backends(guest, max(8, options.sessions // SESSIONS_OF_A_BACKEND))
@@ -222,7 +222,7 @@ def main() -> None:
     options = parser.parse_args()
     if not 10 * TLS_SHARE <= options.sessions <= 250 * SESSIONS_OF_A_BACKEND or options.idle < 0 or options.beside:
         parser.error("--sessions takes 200 to 6,250,000, --idle no negative time, and --beside is not supported")
-    for program, name in (options.homing, "homing"), (options.program, "mail_proxies"):
+    for program, name in (options.homing, "homing"), (options.program, "mail_proxies"), (options.loadgen, "loadgen"):
         if program.name != name or not program.is_file():
             parser.error(f"{program} is no program with the name {name}: see make bench-scale")
     isolate()

@@ -72,7 +72,7 @@ def logins(options: argparse.Namespace, builds: list[Target]) -> str:
     """Each round has a new proxy, which knows no user and no address."""
     found: Measured = {build.name: [] for build in builds}
     for build in proxy_rig.turns(builds, options.rounds):
-        with proxy_rig.backends(options.program, LOGIN_SECONDS), Running(build, 0) as proxy:
+        with proxy_rig.backends(options.loadgen, LOGIN_SECONDS), Running(build, 0) as proxy:
             found[build.name].append(load(options, build, "storm", f"{proxy.address}:143", str(options.clients)))
     rows = [Row("clients logged in", "logged_in", least=options.clients),
             Row("time until all are in", "seconds", "{:.1f} s", most=15),
@@ -85,7 +85,7 @@ def handshakes(options: argparse.Namespace, builds: list[Target]) -> str:
     """The control is a second process of the same build on the same CPU, so it feels each stall of that CPU."""
     found: Measured = {build.name: [] for build in builds}
     for build in proxy_rig.turns(builds, options.rounds):
-        with (proxy_rig.backends(options.program), Running(dataclasses.replace(build, key=("rsa:2048",)), 0) as proxy,
+        with (proxy_rig.backends(options.loadgen), Running(dataclasses.replace(build, key=("rsa:2048",)), 0) as proxy,
               Running(build, 1) as control):
             addresses = (f"{proxy.address}:993", f"{control.address}:993")
             found[build.name].append(load(options, build, "handshakes", *addresses, str(options.handshakes)))

@@ -1,15 +1,14 @@
 //! Whether what came back is right, and where the users are.
 
+use std::sync::Arc;
+
 use ahash::{HashMap, RandomState};
 use serde::Serialize;
 
 use crate::credentials::Names;
-use crate::plan::{Plan, Users};
-
-/// Backends that are told apart; more than any tier has.
-const MAX_BACKENDS: usize = 0x7ffe;
-/// In a user's entry: was seen on more than one backend.
-const MOVED: u16 = 0x8000;
+use crate::placements::Sighting;
+use crate::plan::Plan;
+use crate::team::Team;
 
 /// What went wrong, by kind. Everything here makes a run fail.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -59,6 +58,21 @@ impl Errors {
         ]
     }
 
+    fn add(&mut self, other: &Self) {
+        self.wrong_user += other.wrong_user;
+        self.other_backend += other.other_backend;
+        self.no_host += other.no_host;
+        self.unknown_id += other.unknown_id;
+        self.malformed += other.malformed;
+        self.temporary_failure += other.temporary_failure;
+        self.refused += other.refused;
+        self.disconnected += other.disconnected;
+        self.not_connected += other.not_connected;
+        self.unanswered += other.unanswered;
+        self.timed_out += other.timed_out;
+        self.wrong_password_taken += other.wrong_password_taken;
+    }
+
     /// The sum of all errors.
     pub fn total(&self) -> u64 {
         self.by_kind().iter().map(|(_, count)| count).sum()
@@ -76,7 +90,13 @@ pub struct Backend {
     pub lookups: u64,
 }
 
-/// Remembers for every user where it was.
+/// A backend that this thread has seen.
+struct SeenBackend {
+    number: u16,
+    lookups: u64,
+}
+
+/// Checks the replies of one thread.
 pub(crate) struct Checker {
     pub(crate) errors: Errors,
     /// Logins of the measured part that were refused as the plan wanted.
@@ -88,21 +108,16 @@ pub(crate) struct Checker {
     names: Names,
     expect_host: bool,
     any_user: bool,
-    first_user: u32,
-    /// By user: 1 + index of its backend, 0 if it was not seen yet; and `MOVED`.
-    seen: Vec<u16>,
-    backends: Vec<(Box<[u8]>, u64)>,
-    numbers: HashMap<Box<[u8]>, u16>,
+    /// A change of backend is no error.
+    may_move: bool,
+    team: Arc<Team>,
+    backends: HashMap<Box<[u8]>, SeenBackend>,
     users_seen: u64,
     users_moved: u64,
 }
 
 impl Checker {
-    pub(crate) fn new(plan: &Plan) -> Self {
-        let first_user = match plan.users {
-            Users::Known { .. } => 0,
-            Users::New { first } => first,
-        };
+    pub(crate) fn new(plan: &Plan, team: &Arc<Team>) -> Self {
         Self {
             errors: Errors::default(),
             refused_as_planned: 0,
@@ -111,10 +126,9 @@ impl Checker {
             names: Names::new(plan),
             expect_host: plan.expects_host(),
             any_user: plan.any_reply_user,
-            first_user,
-            seen: Vec::new(),
-            backends: Vec::new(),
-            numbers: HashMap::with_hasher(RandomState::with_seeds(1, 2, 3, 4)),
+            may_move: plan.session.recovery.is_some(),
+            team: Arc::clone(team),
+            backends: HashMap::with_hasher(RandomState::with_seeds(1, 2, 3, 4)),
             users_seen: 0,
             users_moved: 0,
         }
@@ -160,48 +174,40 @@ impl Checker {
     }
 
     fn placed(&mut self, user: u32, host: &[u8], lookups: u64) {
-        let index = user.wrapping_sub(self.first_user) as usize;
-        if index >= self.seen.len() {
-            self.seen
-                .resize((index + 1).next_power_of_two().max(1024), 0);
-        }
-        let entry = self.seen[index];
-        let before = usize::from(entry & !MOVED);
-        if before != 0
-            && let Some((known, all)) = self.backends.get_mut(before - 1)
-            && **known == *host
-        {
-            *all += lookups;
-            return;
-        }
         let Some(backend) = self.number_of(host, lookups) else {
             self.errors.malformed += 1; // 32,766 backends: these are not addresses
             return;
         };
-        self.seen[index] = (backend + 1) | (entry & MOVED);
-        if before == 0 {
-            self.users_seen += 1;
-        } else {
-            self.errors.other_backend += 1;
-            if entry & MOVED == 0 {
-                self.users_moved += 1;
-                self.seen[index] |= MOVED;
+        match self.team.placements.record(user, backend) {
+            Sighting::SameBackend => {}
+            Sighting::NewUser => self.users_seen += 1,
+            moved => {
+                self.users_moved += u64::from(moved == Sighting::FirstMove);
+                self.errors.other_backend += u64::from(!self.may_move);
             }
         }
     }
 
     fn number_of(&mut self, host: &[u8], lookups: u64) -> Option<u16> {
-        if let Some(number) = self.numbers.get(host) {
-            self.backends[usize::from(*number)].1 += lookups;
-            return Some(*number);
+        if let Some(backend) = self.backends.get_mut(host) {
+            backend.lookups += lookups;
+            return Some(backend.number);
         }
-        if self.backends.len() == MAX_BACKENDS {
-            return None;
-        }
-        let number = self.backends.len() as u16;
-        self.backends.push((host.into(), lookups));
-        self.numbers.insert(host.into(), number);
+        let number = self.team.placements.number_of(host)?;
+        self.backends
+            .insert(host.into(), SeenBackend { number, lookups });
         Some(number)
+    }
+
+    /// Adds what another thread has found.
+    pub(crate) fn add(&mut self, other: &Self) {
+        self.errors.add(&other.errors);
+        self.refused_as_planned += other.refused_as_planned;
+        self.users_seen += other.users_seen;
+        self.users_moved += other.users_moved;
+        for (host, backend) in &other.backends {
+            self.number_of(host, backend.lookups);
+        }
     }
 
     /// Users that were answered with a backend, and those among them that had more than one.
@@ -211,24 +217,20 @@ impl Checker {
 
     /// Users and lookups by backend, in the order of their addresses.
     pub(crate) fn backends(&self) -> Vec<Backend> {
-        let mut users = vec![0u64; self.backends.len()];
-        for entry in self.seen.iter().map(|entry| usize::from(entry & !MOVED)) {
-            if entry != 0 {
-                users[entry - 1] += 1;
-            }
-        }
-        let mut list: Vec<_> = self.backends.iter().zip(users).collect();
-        list.sort_by_key(|((host, _), _)| {
-            let text = String::from_utf8_lossy(host).into_owned();
-            (text.parse::<std::net::IpAddr>().ok(), text)
+        let users = self.team.placements.users_by_backend();
+        let backends = self.backends.iter().map(|(host, seen)| Backend {
+            host: String::from_utf8_lossy(host).into_owned(),
+            users: users[usize::from(seen.number)],
+            lookups: seen.lookups,
         });
-        list.into_iter()
-            .map(|((host, lookups), users)| Backend {
-                host: String::from_utf8_lossy(host).into_owned(),
-                users,
-                lookups: *lookups,
-            })
-            .collect()
+        let mut backends: Vec<_> = backends.collect();
+        backends.sort_by_cached_key(|backend| {
+            (
+                backend.host.parse::<std::net::IpAddr>().ok(),
+                backend.host.clone(),
+            )
+        });
+        backends
     }
 }
 
@@ -238,11 +240,12 @@ mod tests {
 
     #[test]
     fn every_kind_of_wrong_reply_is_told_apart() {
-        let mut checker = Checker::new(&Plan {
+        let plan = Plan {
             prefix: "u".to_owned(),
-            users: Users::New { first: 5 },
+            users: crate::plan::Users::New { first: 5 },
             ..Plan::new(crate::plan::Target::Login("/a".into()))
-        });
+        };
+        let mut checker = Checker::new(&plan, &Arc::new(Team::new(1)));
         checker.found(5, Some(b"u5"), Some(b"10.0.0.10"), true);
         checker.found(6, Some(b"u6"), Some(b"10.0.0.9"), true);
         checker.found(5, Some(b"u5"), Some(b"10.0.0.10"), true);

@@ -353,6 +353,7 @@ mod tests {
             user,
             start,
             tried: 0,
+            is_reconnect: false,
             wrong: false,
         }
     }

@@ -4,7 +4,7 @@ use hdrhistogram::Histogram;
 use serde::Serialize;
 
 use crate::error::Error;
-use crate::latency::{Percentiles, encoded, histogram};
+use crate::latency::{Percentiles, add, encoded, histogram};
 
 /// How a login ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,7 +44,7 @@ impl Ending {
 #[derive(Clone, Debug, Serialize)]
 pub struct Group {
     /// What the group's logins have in common: `outcome`, `target`, `tag` or `handshake`. By `command` they are not
-    /// logins, but commands of mail sessions.
+    /// logins, but commands of mail sessions, and by `phase` the parts of each attempt to log in.
     pub by: &'static str,
     /// The group's value of the property `by`.
     pub name: String,
@@ -86,6 +86,18 @@ impl Groups {
                 histogram.saturating_record(nanos);
             }
         }
+    }
+
+    /// Adds the same groups of another thread.
+    pub(crate) fn add(&mut self, other: Self) -> Result<(), Error> {
+        for (own, more) in self.histograms.iter_mut().zip(other.histograms) {
+            match (own.as_mut(), more) {
+                (Some(sum), Some(more)) => add(sum, &more)?,
+                (None, more) => *own = more,
+                (Some(_), None) => {}
+            }
+        }
+        Ok(())
     }
 
     /// The groups that have a login.

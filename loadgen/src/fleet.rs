@@ -62,7 +62,7 @@ pub(crate) trait Fleet {
         false
     }
     /// What was noted about mail sessions, at the end of the run.
-    fn into_session_log(self: Box<Self>, _now: u64) -> Option<SessionLog> {
+    fn into_session_log(self: Box<Self>, _tally: &mut Tally, _now: u64) -> Option<SessionLog> {
         None
     }
     /// Gives up the logins that were not answered yet, each with the number of its target.

@@ -55,6 +55,18 @@ pub(crate) fn histogram() -> Result<Histogram<u64>, Error> {
         .map_err(|error| Error::kernel("cannot make a histogram")(io::Error::other(error)))
 }
 
+/// Adds `more` to `sum`. That fails only for a histogram that the generator has not made.
+pub(crate) fn add(sum: &mut Histogram<u64>, more: &Histogram<u64>) -> Result<(), Error> {
+    sum.add(more)
+        .map_err(|error| Error::kernel("cannot add histograms")(io::Error::other(error)))
+}
+
+/// Reads HdrHistogram's binary format, compressed or not.
+pub(crate) fn from_bytes(mut bytes: &[u8]) -> Result<Histogram<u64>, Error> {
+    let read = Deserializer::new().deserialize(&mut bytes);
+    read.map_err(|error| Error::kernel("cannot read a histogram")(io::Error::other(error)))
+}
+
 /// A histogram as text: HdrHistogram's compressed format in base64, as in its interval logs.
 pub(crate) fn encoded(histogram: &Histogram<u64>) -> Result<String, Error> {
     let mut bytes = Vec::new();
@@ -71,6 +83,5 @@ pub(crate) fn encoded(histogram: &Histogram<u64>) -> Result<String, Error> {
 pub(crate) fn decoded(text: &str) -> Option<Histogram<u64>> {
     let mut bytes = Vec::new();
     let is_base64 = decode(text.as_bytes(), &mut bytes);
-    let read = Deserializer::new().deserialize(&mut bytes.as_slice());
-    read.ok().filter(|_| is_base64)
+    from_bytes(&bytes).ok().filter(|_| is_base64)
 }

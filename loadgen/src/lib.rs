@@ -25,9 +25,10 @@
 //! | `plan`, `accounts` | what to do to whom |
 //! | `workload`, `zipf`, `credentials` | who logs in next, and when |
 //! | `engine`, `fleet` | the event loop; what it wants of connections |
+//! | `team`, `placements` | what the threads of a run share |
 //! | `lookups`, `client`, `lines`, `reply` | connections to a director's sockets |
 //! | `mail` | mail sessions |
-//! | `tally`, `check`, `ending`, `record`, `latency`, `process`, `machine`, `outcome` | what is noted |
+//! | `tally`, `check`, `ending`, `record`, `latency`, `process`, `machine`, `outages`, `outcome` | what is noted |
 //! | `report`, `ended`, `saved`, `picture`, `bar` | what is told |
 //! | `error` | what can stop a run |
 //! | `compare`, `merge`, `search`, `objective` | what several runs tell, and what they must hold |
@@ -58,10 +59,12 @@ mod machine;
 mod mail;
 mod merge;
 mod objective;
+mod outages;
 mod outcome;
 #[cfg(feature = "pictures")]
 pub mod picture;
 mod pin;
+mod placements;
 mod plan;
 mod process;
 mod record;
@@ -76,6 +79,7 @@ mod saved;
 mod search;
 pub mod stub_auth;
 mod tally;
+mod team;
 mod text_file;
 mod workload;
 mod zipf;
@@ -88,6 +92,7 @@ pub use ended::Ended;
 pub use ending::Group;
 pub use error::Error;
 pub use latency::Percentiles;
+pub use limits::allow_all_descriptors;
 pub use machine::Machine;
 pub use merge::{Merged, merge};
 pub use objective::FailIf;
@@ -99,10 +104,11 @@ pub use plan::{
 };
 pub use process::ProcessUse;
 pub use record::Interval;
+pub use report::export::named_distributions;
 pub use report::table::grouped;
 pub use report::{
-    Bottleneck, Exec, GeneratorUse, Handshakes, Held, Lap, Pauses, Point, Progress, Report,
-    SessionFigures, Units,
+    Bottleneck, Exec, GeneratorUse, Handshakes, Held, InService, Lap, Pauses, Point, Progress,
+    Recovery, Report, SessionFigures, Units,
 };
 pub use saved::Saved;
 pub use search::{Step, search};
@@ -110,7 +116,7 @@ pub use stub_auth::{StubAuth, StubConfig};
 pub use tally::Retries;
 pub use workload::Phase;
 
-/// Executes a plan in the calling thread. `progress` is called some ten times a second.
+/// Executes a plan in the calling thread, and in more if it asks for them. `progress` is called some ten times a second.
 ///
 /// Wrong replies do not make this an error: see [`Report::passed`].
 pub fn run(plan: &Plan, progress: impl FnMut(&Progress)) -> Result<Report, Error> {
@@ -126,9 +132,6 @@ pub fn run_until(
 ) -> Result<Report, Error> {
     plan.check()?;
     limits::raise(plan)?;
-    if let Some(cpu) = plan.pin {
-        pin_this_thread(cpu)?;
-    }
-    let outcome = engine::Engine::new(plan)?.run(stop, &mut progress)?;
+    let outcome = engine::threads::run(plan, stop, &mut progress)?;
     Report::new(plan, outcome)
 }

@@ -17,12 +17,19 @@ pub(crate) fn raise(plan: &Plan) -> Result<(), Error> {
     } else {
         1
     };
-    raise_to(u64::from(plan.connections) * ends + OTHERS)
+    raise_to(u64::from(plan.connections) * ends + 2 * u64::from(plan.threads - 1) + OTHERS)
 }
 
-fn raise_to(needed: u64) -> Result<(), Error> {
-    let failed =
-        || Error::kernel("cannot change the limit of descriptors")(io::Error::last_os_error());
+/// Raises the soft limit of descriptors to the hard one, for a server that cannot know how many clients will come.
+pub fn allow_all_descriptors() -> Result<(), Error> {
+    raise_to(current()?.rlim_max)
+}
+
+fn failed() -> Error {
+    Error::kernel("cannot change the limit of descriptors")(io::Error::last_os_error())
+}
+
+fn current() -> Result<libc::rlimit, Error> {
     let mut limit = libc::rlimit {
         rlim_cur: 0,
         rlim_max: 0,
@@ -31,6 +38,11 @@ fn raise_to(needed: u64) -> Result<(), Error> {
     if unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) } != 0 {
         return Err(failed());
     }
+    Ok(limit)
+}
+
+fn raise_to(needed: u64) -> Result<(), Error> {
+    let mut limit = current()?;
     if limit.rlim_cur >= needed {
         return Ok(());
     }

@@ -12,6 +12,7 @@ use crate::fleet::{Fleet, QUEUE_RETRY, RECONNECT, Shared};
 use crate::lines::Reading;
 use crate::plan::{Connections, Plan, Target};
 use crate::tally::Failure;
+use crate::team::Share;
 use crate::workload::Login;
 
 /// The connections.
@@ -26,15 +27,17 @@ pub(crate) struct Lookups {
 }
 
 impl Lookups {
-    pub(crate) fn new(plan: &Plan) -> Self {
+    pub(crate) fn new(plan: &Plan, share: Share) -> Self {
         let client = |index| Client::new(plan, index);
         Self {
-            clients: (0..plan.connections).map(client).collect(),
+            clients: share.connections(plan.connections).map(client).collect(),
             waiting: Vec::new(),
             unsent: Vec::new(),
             next_client: 0,
             // Auth refuses a number that another living client has.
-            next_cpid: std::process::id().wrapping_mul(1 << 12),
+            next_cpid: std::process::id()
+                .wrapping_mul(1 << 12)
+                .wrapping_add(u32::MAX / share.threads * share.index),
         }
     }
 }

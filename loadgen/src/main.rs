@@ -1,5 +1,8 @@
 //! The command line.
 
+#[path = "cli/mock/mod.rs"]
+mod mock;
+
 #[path = "cli/options.rs"]
 mod options;
 
@@ -8,18 +11,18 @@ mod outputs;
 
 use std::fmt::Display;
 use std::io::{self, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use clap::{Parser, Subcommand};
+use clap::{Args, CommandFactory, Parser, Subcommand};
 #[cfg(feature = "pictures")]
 use loadgen::picture;
 use loadgen::{Bar, Error, Phase, Report, Saved, StubAuth, compare};
 use options::{Run, Stub};
-use outputs::Output;
+use outputs::{Distributions, Output};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
 /// A check did not hold.
@@ -45,17 +48,7 @@ enum Command {
     /// logins a second, and each lasts --seconds. Files get the run with that rate.
     Search(Box<Run>),
     /// Add up results of several generators that drove one service at the same time.
-    Merge {
-        /// The result, as `run --json` writes it; for `compare` and `plot`.
-        #[arg(long, value_name = "FILE")]
-        json: Option<PathBuf>,
-        /// All latencies as a percentile distribution of HdrHistogram.
-        #[arg(long, value_name = "FILE")]
-        hgrm: Option<PathBuf>,
-        /// The results.
-        #[arg(required = true, num_args = 2.., value_name = "RESULT.json")]
-        results: Vec<PathBuf>,
-    },
+    Merge(MergeArgs),
     /// Draw results that --json wrote on one sheet.
     #[cfg(feature = "pictures")]
     Plot {
@@ -85,6 +78,32 @@ enum Command {
         #[arg(long, default_value_t = 3600)]
         seconds: u64,
     },
+    /// Serve as IMAP backends that accept any password and do no work. For test networks only.
+    MockBackends(mock::MockArgs),
+    /// Kill, freeze or resume running mock backends, or ask whether a user was on two of them at once.
+    MockControl(mock::ControlArgs),
+    /// Write the manual pages into a directory.
+    #[command(hide = true)]
+    Man { directory: PathBuf },
+}
+
+#[derive(Args)]
+struct MergeArgs {
+    /// The result, as `run --json` writes it; for `compare` and `plot`.
+    #[arg(long, value_name = "FILE")]
+    json: Option<PathBuf>,
+    /// All latencies as a percentile distribution of HdrHistogram.
+    #[arg(long, value_name = "FILE")]
+    hgrm: Option<PathBuf>,
+    /// All latencies as an interval log of HdrHistogram. The clocks of the generators must agree.
+    #[arg(long, value_name = "FILE")]
+    hlog: Option<PathBuf>,
+    /// Each phase of a login, each command and the time without service, in the format of --hgrm.
+    #[arg(long, value_name = "DIRECTORY")]
+    hgrm_dir: Option<PathBuf>,
+    /// The results.
+    #[arg(required = true, num_args = 2.., value_name = "RESULT.json")]
+    results: Vec<PathBuf>,
 }
 
 /// Whether the parent wants a signal to be ignored, as `nohup` does.
@@ -128,6 +147,7 @@ struct Files {
     hgrm: Option<Output>,
     hlog: Option<Output>,
     pause_hgrm: Option<Output>,
+    hgrm_dir: Option<Distributions>,
     #[cfg(feature = "pictures")]
     picture: Option<(Output, picture::Format)>,
 }
@@ -149,6 +169,11 @@ impl Files {
             hgrm: open("--hgrm", &run.hgrm)?,
             hlog: open("--hlog", &run.hlog)?,
             pause_hgrm: open("--pause-hgrm", &run.pause_hgrm)?,
+            hgrm_dir: run
+                .hgrm_dir
+                .as_deref()
+                .map(Distributions::open)
+                .transpose()?,
             #[cfg(feature = "pictures")]
             picture: open("--picture", &run.picture)?.zip(format),
         })
@@ -164,6 +189,9 @@ impl Files {
             write(self.hgrm, Ok(report.hgrm().into_bytes())),
             write(self.hlog, report.hlog()),
             write(self.pause_hgrm, Ok(report.pause_hgrm().into_bytes())),
+            self.hgrm_dir.map_or(Ok(()), |directory| {
+                directory.write(&Saved::of("this run", report)?.json)
+            }),
         ];
         #[cfg(feature = "pictures")]
         if let Some((output, format)) = self.picture
@@ -237,34 +265,56 @@ fn search(arguments: &Run) -> Result<u8, Error> {
     })
 }
 
-fn merge(results: &[PathBuf], json: Option<PathBuf>, hgrm: Option<PathBuf>) -> Result<u8, Error> {
-    let (merged, histogram) = loadgen::merge(&Saved::read_all(results)?)?;
+fn merge(arguments: &MergeArgs) -> Result<u8, Error> {
+    let (merged, histogram) = loadgen::merge(&Saved::read_all(&arguments.results)?)?;
     print(&loadgen::Merged(&merged));
-    let text = format!("{merged:#}");
-    for (setting, path, content) in [
-        ("--json", json, text),
-        (
-            "--hgrm",
-            hgrm,
-            homing_wire::hgrm::percentile_distribution(&histogram),
-        ),
-    ] {
-        if let Some(path) = path {
-            Output::open(setting, &path)?.write(content.as_bytes())?;
-        }
+    if let Some(path) = &arguments.json {
+        Output::open("--json", path)?.write(format!("{merged:#}").as_bytes())?;
+    }
+    if let Some(path) = &arguments.hgrm {
+        let text = homing_wire::hgrm::percentile_distribution(&histogram);
+        Output::open("--hgrm", path)?.write(text.as_bytes())?;
+    }
+    if let Some(path) = &arguments.hgrm_dir {
+        Distributions::open(path)?.write(&merged)?;
+    }
+    if let Some(path) = &arguments.hlog {
+        Output::open("--hlog", path)?.write(&loadgen::Merged(&merged).hlog()?)?;
     }
     Ok(if merged["passed"] == true { 0 } else { FAILED })
+}
+
+/// Writes the pages under the name that the program has in packages.
+fn write_manual(directory: &Path) -> Result<(), Error> {
+    let command = Arguments::command()
+        .name("homing-loadgen")
+        .after_long_help("The guide is loadgen/README.md in /usr/share/doc/homing.");
+    std::fs::create_dir_all(directory)
+        .and_then(|()| clap_mangen::generate_to(command, directory))
+        .map_err(|source| Error::Kernel {
+            what: "cannot write the manual pages",
+            source,
+        })
 }
 
 fn run(command: Command) -> Result<u8, Error> {
     match command {
         Command::Run(arguments) => drive(&arguments),
         Command::Search(arguments) => search(&arguments),
-        Command::Merge {
-            json,
-            hgrm,
-            results,
-        } => merge(&results, json, hgrm),
+        Command::Merge(arguments) => merge(&arguments),
+        Command::MockBackends(arguments) => {
+            mock::serve(&arguments, &*stop_by_signal()?).map(|()| 0)
+        }
+        Command::MockControl(arguments) => {
+            let status = mock::control(&arguments)?;
+            print(&status);
+            Ok(if arguments.has_failed(&status) {
+                FAILED
+            } else {
+                0
+            })
+        }
+        Command::Man { directory } => write_manual(&directory).map(|()| 0),
         #[cfg(feature = "pictures")]
         Command::Plot { output, results } => {
             let format = picture::Format::of(&output)?;

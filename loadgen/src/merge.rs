@@ -1,19 +1,23 @@
 //! Results of several generators that drove one service at the same time, as one result.
 
+use std::collections::btree_map::{BTreeMap, Entry};
 use std::fmt;
+use std::time::Duration;
 
 use hdrhistogram::Histogram;
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use crate::error::Error;
-use crate::latency::{Percentiles, decoded, encoded, histogram};
-use crate::report::Pauses;
-use crate::report::export::points;
-use crate::report::table::{PERCENTILES, grouped, micros};
+use crate::latency::{Percentiles, add, decoded, encoded, histogram};
+use crate::record::Interval;
+use crate::report::export::{interval_log, points};
+use crate::report::table::{PERCENTILES, grouped, micros, write_percentiles};
+use crate::report::{InService, Pauses, Recovery};
 use crate::saved::Saved;
 
 /// What is counted, and adds up.
-const COUNTS: [&str; 14] = [
+const COUNTS: [&str; 15] = [
     "/begun",
     "/lookups",
     "/per_second",
@@ -27,6 +31,7 @@ const COUNTS: [&str; 14] = [
     "/sessions/lost",
     "/sessions/handshakes",
     "/sessions/refused_commands",
+    "/sessions/fetches",
     "/sessions/fetched_bytes",
 ];
 
@@ -41,6 +46,25 @@ fn wrong(problem: String, right: &'static str) -> Error {
 /// A merged result as a table.
 pub struct Merged<'a>(pub &'a Value);
 
+impl Merged<'_> {
+    /// The interval log of all generators, in the format of [`Report::hlog`](crate::Report::hlog).
+    pub fn hlog(&self) -> Result<Vec<u8>, Error> {
+        let intervals = Vec::<Interval>::deserialize(&self.0["intervals"]).unwrap_or_default();
+        if intervals.is_empty() {
+            let problem =
+                "--hlog: the intervals of the results differ in length, or have no histograms"
+                    .to_owned();
+            return Err(wrong(
+                problem,
+                "results of this version, with the same --interval",
+            ));
+        }
+        let partial =
+            (self.0["complete"] != true).then(|| "PARTIAL RESULT: a run was cut short".to_owned());
+        interval_log(self.0["began"].as_f64().unwrap_or(0.0), partial, &intervals)
+    }
+}
+
 impl fmt::Display for Merged<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let number = |path: &str| self.0.pointer(path).and_then(Value::as_f64).unwrap_or(0.0);
@@ -48,14 +72,23 @@ impl fmt::Display for Merged<'_> {
         writeln!(f, "generators      {}", count("/plan/generators"))?;
         writeln!(
             f,
-            "lookups         {} in {:.2} s",
+            "logins          {} in {:.2} s",
             count("/lookups"),
             number("/seconds")
         )?;
-        writeln!(f, "lookups/s       {}", count("/per_second"))?;
+        writeln!(f, "logins/s        {}", count("/per_second"))?;
         for (name, field) in PERCENTILES {
             let value = micros(number(&format!("/latency/{field}")));
             writeln!(f, "latency {name:<7} {value}")?;
+        }
+        let groups = self.0["groups"].as_array().into_iter().flatten();
+        for phase in groups.filter(|group| group["by"] == "phase") {
+            if let (Some(name), Ok(latency)) = (
+                phase["name"].as_str(),
+                Percentiles::deserialize(&phase["latency"]),
+            ) {
+                write_percentiles(f, &format!("  {name}"), &latency)?;
+            }
         }
         if self.0["sessions"].is_object() {
             let (most, lost) = (count("/sessions/most"), count("/sessions/lost"));
@@ -64,6 +97,9 @@ impl fmt::Display for Merged<'_> {
         if number("/sessions/longest_pause") > 0.0 {
             let pause = micros(number("/sessions/longest_pause"));
             writeln!(f, "longest pause   {pause}")?;
+        }
+        if let Ok(recovery) = Recovery::deserialize(&self.0["recovery"]) {
+            write!(f, "{recovery}")?;
         }
         for (kind, found) in self.0["errors"].as_object().into_iter().flatten() {
             if found.as_u64() > Some(0) {
@@ -79,7 +115,7 @@ impl fmt::Display for Merged<'_> {
 
 /// Adds up results. Percentiles are those of all logins together, not means of percentiles.
 ///
-/// The answer is a result as `loadgen run --json` writes it, without intervals; its histogram is there as well.
+/// The answer is a result as `loadgen run --json` writes it; its histogram is there as well.
 pub fn merge(runs: &[Saved]) -> Result<(Value, Histogram<u64>), Error> {
     let [first, .., last] = runs else {
         return Err(wrong(format!("{} result", runs.len()), "two or more"));
@@ -127,12 +163,16 @@ pub fn merge(runs: &[Saved]) -> Result<(Value, Histogram<u64>), Error> {
         .iter()
         .map(|run| time(run, "seconds"))
         .fold(0.0, f64::max);
-    merged["began"] = json!(began.fold(f64::MAX, f64::min));
+    let origin = began.fold(f64::MAX, f64::min);
+    merged["began"] = json!(origin);
     merged["seconds"] = json!(seconds);
     merged["latency"] = json!(Percentiles::of(&all));
     merged["distribution"] = json!(points(&all));
     merged["histogram"] = json!(encoded(&all)?);
-    merged["intervals"] = json!([]);
+    merged["intervals"] = json!(merge_intervals(runs, origin).unwrap_or_default());
+    if let Some(recovery) = merge_recovery(runs, origin)? {
+        merged["recovery"] = json!(recovery);
+    }
     // Part of the plan: a comparison must see it.
     merged["plan"]["generators"] = json!(runs.len());
     merged["groups"] = Value::Array(finish(groups)?);
@@ -174,9 +214,83 @@ fn merge_pauses(merged: &mut Value, runs: &[Saved]) -> Result<(), Error> {
     Ok(())
 }
 
-fn add(sum: &mut Histogram<u64>, more: &Histogram<u64>) -> Result<(), Error> {
-    let added = sum.add(more);
-    added.map_err(|error| wrong(error.to_string(), "histograms of loadgen"))
+/// Adds each interval to the nearest one of a grid that begins at `origin`, by the clocks of the generators.
+///
+/// `None`: the lengths differ, or a result has no histograms of its intervals.
+fn merge_intervals(runs: &[Saved], origin: f64) -> Option<Vec<Interval>> {
+    let length_of = |run: &Saved| Duration::deserialize(&run.json["plan"]["interval"]).ok();
+    let length = length_of(runs.first()?)?;
+    let seconds = length.as_secs_f64();
+    let mut grid = BTreeMap::<u64, Interval>::new();
+    for run in runs {
+        let intervals = Vec::<Interval>::deserialize(&run.json["intervals"]).ok()?;
+        if length_of(run)? != length || intervals.is_empty() {
+            return None;
+        }
+        for interval in intervals {
+            let number = ((run.began() - origin + interval.at) / seconds).round();
+            match grid.entry(number as u64) {
+                Entry::Occupied(sum) => sum.into_mut().add(&interval).ok()?,
+                Entry::Vacant(place) => {
+                    place.insert(Interval {
+                        at: number * seconds,
+                        ..interval
+                    });
+                }
+            }
+        }
+    }
+    Some(grid.into_values().collect())
+}
+
+/// The recovery of all generators that have measured it. Their users are taken to be different ones.
+fn merge_recovery(runs: &[Saved], origin: f64) -> Result<Option<Recovery>, Error> {
+    let mut times = histogram()?;
+    let mut never_back = 0;
+    let mut curves = Vec::new();
+    for run in runs {
+        let Some(mut recovery) = run.recovery() else {
+            continue;
+        };
+        let missing = || {
+            wrong(
+                format!("{} has no histogram of its outages", run.name),
+                "whole results",
+            )
+        };
+        add(
+            &mut times,
+            &decoded(&recovery.histogram).ok_or_else(missing)?,
+        )?;
+        never_back += recovery.never_back;
+        for point in &mut recovery.in_service {
+            point.at += run.began() - origin;
+        }
+        curves.push(recovery.in_service);
+    }
+    if curves.is_empty() {
+        return Ok(None);
+    }
+    let sum_at = |at: f64| {
+        let latest = curves.iter().filter_map(|curve| {
+            curve.get(
+                curve
+                    .partition_point(|point| point.at <= at)
+                    .saturating_sub(1),
+            )
+        });
+        InService {
+            at,
+            users: latest.map(|point| point.users).sum(),
+        }
+    };
+    let mut sum: Vec<_> = curves
+        .iter()
+        .flatten()
+        .map(|point| sum_at(point.at))
+        .collect();
+    sum.sort_by(|one, other| one.at.total_cmp(&other.at));
+    Recovery::new(&times, never_back, sum).map(Some)
 }
 
 /// Numbers add up, and so do those in objects.

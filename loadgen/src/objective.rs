@@ -6,7 +6,8 @@ use crate::report::Report;
 use crate::report::table::{grouped, micros};
 
 const RIGHT: &str = "expected MEASURE>VALUE or MEASURE<VALUE: p50, p90, p99, p99.9, max, mean, cpu or pause with a \
-                     time (us, ms, s), rate with logins per second, or lost with sessions; such as 'p99>5ms' or 'rate<2000'";
+                     time (us, ms, s), rate with logins per second, lost with sessions, hit or never-back with users, \
+                     or outage-p50 to outage-max with a time; such as 'p99>5ms' or 'rate<2000'";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Measure {
@@ -23,9 +24,25 @@ enum Measure {
     Pause,
     /// Lost mail sessions.
     Lost,
+    /// Users who were without service.
+    Hit,
+    NeverBack,
 }
 
-const MEASURES: [(&str, Measure); 10] = [
+impl Measure {
+    fn is_count(self) -> bool {
+        matches!(self, Self::Lost | Self::Hit | Self::NeverBack)
+    }
+
+    fn is_of_histogram(self) -> bool {
+        matches!(
+            self,
+            Self::P50 | Self::P90 | Self::P99 | Self::P999 | Self::Max | Self::Mean
+        )
+    }
+}
+
+const MEASURES: [(&str, Measure); 12] = [
     ("p50", Measure::P50),
     ("p90", Measure::P90),
     ("p99", Measure::P99),
@@ -36,22 +53,41 @@ const MEASURES: [(&str, Measure); 10] = [
     ("rate", Measure::Rate),
     ("pause", Measure::Pause),
     ("lost", Measure::Lost),
+    ("hit", Measure::Hit),
+    ("never-back", Measure::NeverBack),
 ];
 
 /// A condition under which a run has failed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FailIf {
     measure: Measure,
+    /// The measure is of the times without service, not of the latencies of logins.
+    is_outage: bool,
     above: bool,
-    /// Microseconds, logins per second, or sessions.
+    /// Microseconds, logins per second, sessions or users.
     limit: f64,
     text: String,
 }
 
 impl FailIf {
+    /// Whether only a run that measures recovery has this figure.
+    pub fn needs_recovery(&self) -> bool {
+        self.is_outage || matches!(self.measure, Measure::Hit | Measure::NeverBack)
+    }
+
     /// Why a result fails, if it does. What was not measured holds nothing.
     pub fn failure(&self, report: &Report) -> Option<String> {
-        let latency = &report.latency;
+        let recovery = report.recovery.as_ref();
+        if recovery.is_none() && self.needs_recovery() {
+            return Some(format!(
+                "{}: no recovery was measured (--recovery)",
+                self.text
+            ));
+        }
+        let latency = match recovery {
+            Some(recovery) if self.is_outage => &recovery.latency,
+            _ => &report.latency,
+        };
         let found = match self.measure {
             Measure::P50 => latency.p50,
             Measure::P90 => latency.p90,
@@ -64,6 +100,8 @@ impl FailIf {
                 None => return Some(format!("{}: no --pid was measured", self.text)),
             },
             Measure::Rate => report.per_second,
+            Measure::Hit => recovery?.hit as f64,
+            Measure::NeverBack => recovery?.never_back as f64,
             Measure::Pause => match report.sessions.as_ref().filter(|it| it.pauses.is_some()) {
                 Some(sessions) => sessions.longest_pause,
                 None => return Some(format!("{}: no session sent a command", self.text)),
@@ -73,7 +111,7 @@ impl FailIf {
                 None => return Some(format!("{}: there was no mail session", self.text)),
             },
         };
-        if latency.count == 0 {
+        if report.latency.count == 0 {
             return Some(format!("{}: nothing was measured", self.text));
         }
         let fails = if self.above {
@@ -83,7 +121,7 @@ impl FailIf {
         };
         let shown = match self.measure {
             Measure::Rate => format!("{} logins/s", grouped(found.round() as u64)),
-            Measure::Lost => grouped(found as u64),
+            measure if measure.is_count() => grouped(found as u64),
             _ => micros(found),
         };
         fails.then(|| format!("{}: it is {shown}", self.text))
@@ -96,13 +134,17 @@ impl FromStr for FailIf {
     fn from_str(text: &str) -> Result<Self, String> {
         let at = text.find(['<', '>']).ok_or(RIGHT)?;
         let (name, limit) = (text[..at].trim(), text[at + 1..].trim());
-        let known = MEASURES.iter().find(|(known, _)| *known == name);
+        let of_outage = name.strip_prefix("outage-");
+        let known = MEASURES.iter().find(|(known, measure)| {
+            *known == name || (Some(*known) == of_outage && measure.is_of_histogram())
+        });
         let (_, measure) = known.ok_or_else(|| format!("there is no {name:?}; {RIGHT}"))?;
         let number_ends = limit.find(|letter: char| !letter.is_ascii_digit() && letter != '.');
         let (number, unit) = limit.split_at(number_ends.unwrap_or(limit.len()));
-        let is_time = !matches!(measure, Measure::Rate | Measure::Lost);
+        let is_time = *measure != Measure::Rate && !measure.is_count();
         let factor = match (unit.trim(), measure) {
-            ("" | "/s", Measure::Rate) | ("", Measure::Lost) => 1.0,
+            ("" | "/s", Measure::Rate) => 1.0,
+            ("", _) if measure.is_count() => 1.0,
             ("us" | "µs", _) if is_time => 1.0,
             ("ms", _) if is_time => 1e3,
             ("s", _) if is_time => 1e6,
@@ -115,6 +157,7 @@ impl FromStr for FailIf {
         let number = number.parse::<f64>().map_err(|_| RIGHT)?;
         Ok(Self {
             measure: *measure,
+            is_outage: of_outage.is_some(),
             above: text.as_bytes()[at] == b'>',
             limit: number * factor,
             text: text.trim().to_owned(),

@@ -1,6 +1,7 @@
 //! What a run leaves behind for its report.
 
 use crate::ended::Ended;
+use crate::error::Error;
 use crate::mail::SessionLog;
 use crate::process::{self, Processes};
 use crate::tally::Tally;
@@ -36,4 +37,28 @@ pub(crate) struct Outcome {
     pub(crate) sessions: Option<SessionLog>,
     pub(crate) new_users: u64,
     pub(crate) ended: Ended,
+}
+
+impl Mark {
+    fn add(&mut self, other: &Self) {
+        self.own_cpu += other.own_cpu;
+        self.own_waits += other.own_waits;
+    }
+}
+
+impl Outcome {
+    /// Adds the outcome of another thread to that of the first, whose times and readings of the target stay.
+    pub(crate) fn add(&mut self, other: Self) -> Result<(), Error> {
+        if let (Some(own), Some(more)) = (&mut self.measured, other.measured) {
+            own.begin.add(&more.begin);
+            own.until.add(&more.until);
+            own.end.add(&more.end);
+            own.in_time += more.in_time;
+        }
+        if let (Some(own), Some(more)) = (&mut self.sessions, other.sessions) {
+            own.add(more)?;
+        }
+        self.new_users += other.new_users;
+        self.tally.add(other.tally)
+    }
 }

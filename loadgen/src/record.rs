@@ -2,17 +2,17 @@
 //! work. Only logins count that began in the measured part, and each of them does.
 
 use hdrhistogram::Histogram;
-use hdrhistogram::serialization::{Deserializer, Serializer, V2Serializer};
-use serde::Serialize;
+use hdrhistogram::serialization::{Serializer, V2Serializer};
+use serde::{Deserialize, Serialize};
 
 use crate::ending::{Ending, Groups};
 use crate::error::Error;
-use crate::latency::{Percentiles, histogram};
+use crate::latency::{Percentiles, add, decoded, encoded, from_bytes, histogram};
 use crate::plan::{MAX_INTERVALS, Plan, Target};
 use crate::workload::{Login, nanos};
 
 /// Logins of one interval.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct Interval {
     /// Seconds since the measured part began.
     pub at: f64,
@@ -21,8 +21,42 @@ pub struct Interval {
     /// Microseconds from (intended) start to the end, by when that came.
     pub latency: Percentiles,
     /// The interval's histogram in the serialisation of HdrHistogram, version 2.
-    #[serde(skip)]
+    #[serde(
+        rename = "histogram",
+        serialize_with = "to_text",
+        deserialize_with = "from_text"
+    )]
     pub(crate) encoded: Vec<u8>,
+}
+
+impl Interval {
+    /// Adds the logins that another thread or generator had in the same time.
+    pub(crate) fn add(&mut self, other: &Self) -> Result<(), Error> {
+        let sum = sum_of(&self.encoded, &other.encoded)?;
+        self.seconds = self.seconds.max(other.seconds);
+        self.latency = Percentiles::of(&sum);
+        self.encoded = to_bytes(&sum);
+        Ok(())
+    }
+}
+
+fn to_text<S: serde::Serializer>(bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
+    let text = from_bytes(bytes).and_then(|histogram| encoded(&histogram));
+    to.serialize_str(&text.map_err(serde::ser::Error::custom)?)
+}
+
+fn from_text<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
+    let histogram = decoded(&String::deserialize(from)?);
+    histogram
+        .as_ref()
+        .map(to_bytes)
+        .ok_or_else(|| serde::de::Error::custom("not a histogram"))
+}
+
+fn sum_of(one: &[u8], other: &[u8]) -> Result<Histogram<u64>, Error> {
+    let mut sum = from_bytes(one)?;
+    add(&mut sum, &from_bytes(other)?)?;
+    Ok(sum)
 }
 
 /// An interval as it is kept while the run goes on: what takes longer is done afterwards.
@@ -103,7 +137,7 @@ impl Recorder {
         if now.saturating_sub(from) < self.interval / 2
             && let Some(last) = self.kept.pop()
         {
-            let before = Deserializer::new().deserialize(&mut last.encoded.as_slice());
+            let before = from_bytes(&last.encoded);
             // The bounds are the same: adding cannot fail.
             let added = before.is_ok_and(|before: Histogram<u64>| rest.add(&before).is_ok());
             debug_assert!(added);
@@ -135,6 +169,25 @@ impl Recorder {
         self.current_end = from.saturating_add(self.interval);
     }
 
+    /// Adds the recorder of another thread, which began at the same time. Both have ended.
+    pub(crate) fn add(&mut self, other: Self) -> Result<(), Error> {
+        add(&mut self.latency, &other.latency)?;
+        add(&mut self.late, &other.late)?;
+        for (own, more) in self.groups.iter_mut().zip(other.groups) {
+            own.add(more)?;
+        }
+        let mut intervals = other.kept.into_iter();
+        for (own, more) in self.kept.iter_mut().zip(&mut intervals) {
+            own.encoded = to_bytes(&sum_of(&own.encoded, &more.encoded)?);
+        }
+        self.kept.extend(intervals);
+        self.held_back += other.held_back;
+        self.replies += other.replies;
+        self.measured += other.measured;
+        self.silence = self.silence.max(other.silence);
+        Ok(())
+    }
+
     /// How many intervals have ended.
     pub(crate) fn intervals_ended(&self) -> usize {
         self.kept.len()
@@ -153,7 +206,7 @@ impl Recorder {
 
     /// Whether a login began in the measured part.
     pub(crate) fn counts(&self, login: &Login) -> bool {
-        login.start >= self.from
+        login.start >= self.from && !login.is_reconnect
     }
 
     /// A login has ended, for good.
@@ -201,7 +254,7 @@ impl Recorder {
     }
 }
 
-fn keep(kept: &mut Vec<Kept>, (from, until): (u64, u64), histogram: &Histogram<u64>) {
+fn to_bytes(histogram: &Histogram<u64>) -> Vec<u8> {
     let mut encoded = Vec::new();
     // What cannot be encoded is missing from the interval log only; a histogram that was made by
     // `histogram` can be.
@@ -209,6 +262,11 @@ fn keep(kept: &mut Vec<Kept>, (from, until): (u64, u64), histogram: &Histogram<u
     if written.is_err() {
         encoded.clear();
     }
+    encoded
+}
+
+fn keep(kept: &mut Vec<Kept>, (from, until): (u64, u64), histogram: &Histogram<u64>) {
+    let encoded = to_bytes(histogram);
     if until > from && (kept.len() as u64) < MAX_INTERVALS {
         kept.push(Kept {
             from,
@@ -227,7 +285,7 @@ pub(crate) struct Kind {
 }
 
 fn interval(kept: &Kept, from: u64) -> Option<Interval> {
-    let decoded = Deserializer::new().deserialize(&mut kept.encoded.as_slice());
+    let decoded = from_bytes(&kept.encoded);
     Some(Interval {
         at: kept.from.saturating_sub(from) as f64 / 1e9,
         seconds: (kept.until - kept.from) as f64 / 1e9,
@@ -239,7 +297,6 @@ fn interval(kept: &Kept, from: u64) -> Option<Interval> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::latency::{decoded, encoded};
 
     const SECOND: u64 = 1_000_000_000;
 
@@ -252,6 +309,7 @@ mod tests {
             user: 0,
             start,
             tried: 0,
+            is_reconnect: false,
             wrong: false,
         };
         let kind = Kind {

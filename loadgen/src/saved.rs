@@ -6,11 +6,11 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::error::Error;
-use crate::report::{Held, Report};
+use crate::report::{Held, Recovery, Report};
 use crate::text_file;
 
-/// A result larger than this is no result: a day of intervals has some 20 MB.
-const FILE_MAX: u64 = 1 << 28;
+/// A result larger than this is no result: a day of intervals has up to 500 MB.
+const FILE_MAX: u64 = 1 << 30;
 
 /// One saved result.
 #[derive(Clone, Debug)]
@@ -52,6 +52,7 @@ pub(crate) struct Latency {
 struct Known {
     latency: Latency,
     distribution: Vec<Point>,
+    #[serde(default)]
     intervals: Vec<Slice>,
 }
 
@@ -125,8 +126,7 @@ impl Saved {
                 found.push(run);
             }
         }
-        let began = |run: &Self| run.json["began"].as_f64().unwrap_or(0.0);
-        found.sort_by(|a, b| began(a).total_cmp(&began(b)));
+        found.sort_by(|a, b| a.began().total_cmp(&b.began()));
         Ok(found)
     }
 
@@ -140,6 +140,21 @@ impl Saved {
     pub(crate) fn pauses(&self) -> Option<Self> {
         let pauses = self.json.pointer("/sessions/pauses")?;
         Self::parse(self.name.clone(), &pauses.to_string()).ok()
+    }
+
+    /// The times without service, in the place of the latencies of logins. `None`: nobody was hit.
+    pub(crate) fn outages(&self) -> Option<Self> {
+        let outages = Self::parse(self.name.clone(), &self.json["recovery"].to_string());
+        outages.ok().filter(|outages| outages.count > 0)
+    }
+
+    pub(crate) fn recovery(&self) -> Option<Recovery> {
+        Recovery::deserialize(&self.json["recovery"]).ok()
+    }
+
+    /// When the measured part began, in seconds since 1970.
+    pub(crate) fn began(&self) -> f64 {
+        self.json["began"].as_f64().unwrap_or(0.0)
     }
 
     /// The number of its sessions over time.

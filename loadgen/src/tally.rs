@@ -1,14 +1,19 @@
 //! Takes replies: whose they are, whether they are right, how long they took.
 
+use std::sync::Arc;
+
 use serde::Serialize;
 
 use crate::check::Checker;
 use crate::client::Slots;
 use crate::ending::Ending;
+use crate::error::Error;
+use crate::outages::Outages;
 use crate::plan::Plan;
 use crate::record::{Kind, Recorder};
 use crate::reply::{Reply, parse};
 use crate::stub_auth::Answers;
+use crate::team::Team;
 use crate::workload::Login;
 
 /// Why a login failed that may be tried again.
@@ -34,6 +39,13 @@ pub struct Retries {
 }
 
 impl Retries {
+    fn add(&mut self, other: &Self) {
+        self.temporary_failure += other.temporary_failure;
+        self.disconnected += other.disconnected;
+        self.not_connected += other.not_connected;
+        self.timed_out += other.timed_out;
+    }
+
     /// The sum of all retries.
     pub fn total(&self) -> u64 {
         self.temporary_failure + self.disconnected + self.not_connected + self.timed_out
@@ -44,6 +56,8 @@ impl Retries {
 pub(crate) struct Tally {
     pub(crate) checker: Checker,
     pub(crate) recorder: Recorder,
+    /// `Some` if the run measures recovery.
+    pub(crate) outages: Option<Outages>,
     /// Logins begun and not ended.
     pub(crate) outstanding: u64,
     /// When the target last did what it should.
@@ -62,10 +76,11 @@ pub(crate) struct Tally {
 }
 
 impl Tally {
-    pub(crate) fn new(plan: &Plan, recorder: Recorder, now: u64) -> Self {
+    pub(crate) fn new(plan: &Plan, team: &Arc<Team>, recorder: Recorder, now: u64) -> Self {
         let auth = plan.stub_auth.as_ref();
         Self {
-            checker: Checker::new(plan),
+            checker: Checker::new(plan, team),
+            outages: Outages::new(plan),
             recorder,
             outstanding: 0,
             alive: now,
@@ -77,6 +92,22 @@ impl Tally {
             tags: auth.filter(|auth| !auth.tags.is_empty()).map(Answers::new),
             by_tag: vec![(0, 0); auth.map_or(0, |auth| auth.tags.len())],
         }
+    }
+
+    /// Adds the tally of another thread, at the end of the run.
+    pub(crate) fn add(&mut self, other: Self) -> Result<(), Error> {
+        self.checker.add(&other.checker);
+        self.retries.add(&other.retries);
+        for ((ended, succeeded), (more_ended, more_succeeded)) in
+            self.by_tag.iter_mut().zip(other.by_tag)
+        {
+            *ended += more_ended;
+            *succeeded += more_succeeded;
+        }
+        if let (Some(own), Some(more)) = (&mut self.outages, other.outages) {
+            own.add(more);
+        }
+        self.recorder.add(other.recorder)
     }
 
     /// A login begins.
@@ -128,6 +159,9 @@ impl Tally {
     }
 
     fn record(&mut self, login: &Login, target: Option<usize>, ending: Ending, now: u64) {
+        if let Some(outages) = &mut self.outages {
+            outages.login_ended(login, ending, now);
+        }
         let tags = self.tags.as_ref();
         let tag = tags.and_then(|auth| auth.tag_of(self.checker.name_of(login.user)));
         if let Some((ended, succeeded)) = tag.and_then(|tag| self.by_tag.get_mut(tag)) {
@@ -196,7 +230,7 @@ impl Tally {
 
     /// A connection failed that carried no login: as if it had carried one.
     pub(crate) fn idle_failed(&mut self, failure: Failure) {
-        let patient = self.tries > 0;
+        let patient = self.tries > 0 || self.outages.as_ref().is_some_and(Outages::is_measuring);
         let (error, retry, _) = self.counters(failure);
         *if patient { retry } else { error } += 1;
     }
@@ -237,7 +271,7 @@ impl Tally {
         }
         let tries = self.tries;
         let (error, retry, ending) = self.counters(failure);
-        if login.tried < tries {
+        if login.tried < tries || login.is_reconnect {
             *retry += 1;
             self.again.push(login);
         } else {

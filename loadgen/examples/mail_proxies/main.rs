@@ -1,10 +1,7 @@
-//! The two ends of a mail proxy that is measured: an IMAP server that does no work, and clients that are driven by
-//! lines on standard input. `benches/proxies.py` and `benches/storms.py` start them.
+//! The clients of a mail proxy that is measured before `loadgen mock-backends`. `benches/proxies.py` and
+//! `benches/storms.py` start them.
 //!
 //! ```text
-//! mail_proxies backends SECONDS ADDRESS…    IMAP servers whose logins take that long, and nginx's auth server at the
-//!                                           first address, port 8143. Port 993 has TLS, and 2143 STARTTLS.
-//!                                           At 3143 the answer to a login has no capabilities
 //! mail_proxies storm ADDRESS N              N clients log in at once; prints the outcome as JSON
 //! mail_proxies handshakes ADDRESS CONTROL N N handshakes at once, and NOOPs at both proxies; prints the outcome as JSON
 //! mail_proxies clients ADDRESS [TLS]        answers each line on standard input when it is done, with the number
@@ -20,7 +17,6 @@
 
 #![expect(clippy::disallowed_methods, reason = "a bench reads the real clock")]
 
-mod backends;
 mod clients;
 mod handshakes;
 mod storm;
@@ -28,7 +24,6 @@ mod wire;
 
 use std::io::{self, BufRead, Write};
 use std::net::SocketAddr;
-use std::time::Duration;
 
 fn clients(to: SocketAddr, tls: Option<&str>) -> io::Result<()> {
     let tls = match tls {
@@ -73,10 +68,6 @@ fn main() -> io::Result<()> {
     let address = |text: &str| text.parse::<SocketAddr>().map_err(io::Error::other);
     let number = |text: &str| text.parse::<usize>().map_err(io::Error::other);
     match words.as_slice() {
-        ["backends", seconds, at @ ..] if !at.is_empty() => {
-            let at: io::Result<Vec<_>> = at.iter().map(|at| address(at)).collect();
-            backends::serve(&at?, Duration::from_secs(number(seconds)? as u64))
-        }
         ["storm", to, count] => print(&storm::run(address(to)?, number(count)?)?),
         ["handshakes", to, control, count] => print(&handshakes::run(
             address(to)?,
@@ -86,7 +77,7 @@ fn main() -> io::Result<()> {
         ["clients", to] => clients(address(to)?, None),
         ["clients", to, tls] => clients(address(to)?, Some(tls)),
         _ => Err(io::Error::other(
-            "backends SECONDS ADDRESS…, clients ADDRESS [tls|resume|mlkem], storm ADDRESS N or handshakes ADDRESS CONTROL N",
+            "clients ADDRESS [tls|resume|mlkem], storm ADDRESS N or handshakes ADDRESS CONTROL N",
         )),
     }
 }

@@ -17,29 +17,14 @@ use socket2::{Domain, Socket, Type};
 
 /// A usual command of a mail client.
 pub const ASK: &[u8; 30] = b"a01 UID FETCH 123456 (FLAGS)\r\n";
-/// The answer to it is this line and the tagged one: 200 bytes.
-pub const FLAGS: &str = "* 1 FETCH (UID 123456 FLAGS (\\Seen \\Answered \\Flagged $Forwarded $MDNSent $NotJunk NonJunk \
-                         $label1 $label2 $label3 $label4 $label5 $HasAttachment $IsNotification $Important invoices_o))\r\n";
 /// Bytes of the tagged line that ends an answer.
 pub const DONE: usize = "a01 OK done\r\n".len();
 /// Bytes of the answer to [`ASK`].
-pub const ANSWER: usize = FLAGS.len() + DONE;
-const _: () = assert!(ANSWER == 200);
+pub const ANSWER: usize = 200;
 /// Asks for a body.
 pub const FETCH: &[u8] = b"a01 FETCH 1 BODY.PEEK[]\r\n";
 const BODY: usize = 10_000_000;
 const NAMES: usize = 256;
-
-/// The untagged response to [`FETCH`], with the body as a literal.
-pub fn body() -> &'static [u8] {
-    static RESPONSE: OnceLock<Vec<u8>> = OnceLock::new();
-    RESPONSE.get_or_init(|| {
-        let mut response = format!("* 1 FETCH (BODY[] {{{BODY}}}\r\n").into_bytes();
-        response.resize(response.len() + BODY, b'x');
-        response.extend_from_slice(b")\r\n");
-        response
-    })
-}
 
 /// A command that uploads a body. Its answer has [`DONE`] bytes.
 pub fn append() -> &'static [u8] {
@@ -54,7 +39,7 @@ pub fn append() -> &'static [u8] {
 
 /// Bytes of the answer to [`FETCH`].
 pub fn fetched() -> usize {
-    body().len() + DONE
+    format!("* 1 FETCH (BODY[] {{{BODY}}}\r\n)\r\n").len() + BODY + DONE
 }
 
 /// TLS 1.3 with the same key exchange and cipher for all proxies.

@@ -5,9 +5,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use ipnet::IpNet;
 use loadgen::{
-    Accounts, Amount, Connections, Error, FailIf, Load, Plan, Popularity, Retry, Session,
-    StubConfig, Target, Users,
+    Accounts, Amount, Connections, Error, FailIf, Load, MAX_CONNECTIONS, Plan, Popularity, Retry,
+    Session, StubConfig, Target, Users,
 };
 
 /// Logins per second of a search's first run.
@@ -132,7 +133,10 @@ pub(super) struct Run {
     /// summed.
     #[arg(long = "pid", value_name = "PID")]
     pids: Vec<u32>,
-    /// Pin the generator to this CPU.
+    /// Threads that share the logins and the connections. Several are pinned, each to a CPU of its own.
+    #[arg(long, default_value_t = 1)]
+    threads: u32,
+    /// Pin the generator to this CPU, and its further threads to the next ones.
     #[arg(long, value_name = "CPU")]
     pin: Option<usize>,
     /// Open loop: sleep between logins, which may come a millisecond or two late by it, and leave the CPU to others. For
@@ -145,12 +149,14 @@ pub(super) struct Run {
     /// Keep latencies for each interval of this many seconds.
     #[arg(long, default_value_t = 1.0)]
     interval: f64,
-    /// The run has failed if this holds, such as 'p99>5ms', 'rate<2000', 'lost>0' or 'pause>100ms'. Can be repeated.
+    /// The run has failed if this holds, such as 'p99>5ms', 'rate<2000', 'lost>0' or 'pause>100ms'; with --recovery
+    /// also 'outage-p99>5s', 'hit>1000' or 'never-back>0'. Can be repeated.
     #[arg(long, value_name = "CONDITION")]
     pub(super) fail_if: Vec<FailIf>,
-    /// Log in from this address of this machine; with several, in turn. Dovecot delays and limits logins by address.
-    #[arg(long = "source", value_name = "ADDRESS")]
-    sources: Vec<IpAddr>,
+    /// Log in from this address of this machine, or from those of a network such as 10.3.0.0/24; with several, in turn.
+    /// Dovecot delays and limits logins by address.
+    #[arg(long = "source", value_name = "ADDRESS", value_parser = network)]
+    sources: Vec<IpNet>,
     /// Write the result to this file as well, as JSON.
     #[arg(long, value_name = "FILE")]
     pub(super) json: Option<PathBuf>,
@@ -163,6 +169,9 @@ pub(super) struct Run {
     /// Write the pauses of chatty and fetching sessions to this file, in the format of --hgrm.
     #[arg(long, value_name = "FILE")]
     pub(super) pause_hgrm: Option<PathBuf>,
+    /// Write each phase of a login, each command and the time without service into this directory, in the format of --hgrm.
+    #[arg(long, value_name = "DIRECTORY")]
+    pub(super) hgrm_dir: Option<PathBuf>,
     /// Draw the latencies into this file, .svg or .png.
     #[cfg(feature = "pictures")]
     #[arg(long, value_name = "FILE")]
@@ -182,6 +191,18 @@ struct SessionArgs {
     /// Mail: run this shell command after half of --watch, such as an upgrade of the proxy.
     #[arg(long, value_name = "COMMAND")]
     exec: Option<String>,
+    /// Mail: measure how long each user is without service. Watched sessions all send commands, and come back when they
+    /// are lost. Users may change their backend.
+    #[arg(long)]
+    recovery: bool,
+    /// With --recovery: a user who waits this many seconds for an answer was without service, also if it comes.
+    #[arg(
+        long,
+        value_name = "SECONDS",
+        default_value_t = 2.0,
+        requires = "recovery"
+    )]
+    slow_after: f64,
     /// Mail: this many of the connections send NOOP while they are held.
     #[arg(long, value_name = "COUNT", default_value_t = 0)]
     chatty: u32,
@@ -227,6 +248,9 @@ impl SessionArgs {
             command_every: seconds("--command-every", self.command_every)?,
             watch: self.watch.map(|it| seconds("--watch", it)).transpose()?,
             exec: self.exec.clone(),
+            recovery: self
+                .recovery
+                .then_some(seconds("--slow-after", self.slow_after)?),
         })
     }
 }
@@ -274,6 +298,13 @@ impl Run {
             problem: "there is none".to_owned(),
             right: "at least one",
         })?;
+        if !self.session.recovery && self.fail_if.iter().any(FailIf::needs_recovery) {
+            return Err(Error::Plan {
+                setting: "--fail-if",
+                problem: "this run does not measure recovery".to_owned(),
+                right: "with --recovery",
+            });
+        }
         let defaults = Plan::new(first.clone());
         let lifetime = if self.connection_per_login || defaults.is_mail() {
             Connections::PerLogin
@@ -291,7 +322,8 @@ impl Run {
         let time = seconds("--seconds", self.seconds)?;
         Ok(Plan {
             targets: self.targets.clone(),
-            sources: self.sources.clone(),
+            sources: self.source_addresses(),
+            threads: self.threads,
             stub_auth: self.stub.clone().for_targets(&self.targets)?,
             connections: self.connections,
             in_flight: self.in_flight.unwrap_or(in_flight),
@@ -341,6 +373,15 @@ impl Run {
         Ok(plan)
     }
 
+    /// A connection keeps its address, so a network gives no more addresses than there are connections.
+    fn source_addresses(&self) -> Vec<IpAddr> {
+        let most = self.connections.min(MAX_CONNECTIONS) as usize;
+        self.sources
+            .iter()
+            .flat_map(|network| network.hosts().take(most))
+            .collect()
+    }
+
     fn known(&self, accounts: Option<&Accounts>, is_mail: bool) -> Users {
         let all = match self.session.watch {
             Some(_) => self.connections,
@@ -365,7 +406,15 @@ impl Run {
     }
 }
 
-fn seconds(setting: &'static str, value: f64) -> Result<Duration, Error> {
+/// An address, or a network in CIDR notation.
+fn network(text: &str) -> Result<IpNet, &'static str> {
+    let parsed = text
+        .parse()
+        .or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
+    parsed.map_err(|_| "expected an address, or a network such as 10.3.0.0/24")
+}
+
+pub(super) fn seconds(setting: &'static str, value: f64) -> Result<Duration, Error> {
     let time = Duration::try_from_secs_f64(value)
         .ok()
         .filter(|time| time.as_secs() <= 86_400);

@@ -70,6 +70,27 @@ impl Drop for Output {
     }
 }
 
+/// The directory of `--hgrm-dir`.
+pub(super) struct Distributions(PathBuf);
+
+impl Distributions {
+    const SETTING: &str = "--hgrm-dir";
+
+    /// Makes the directory, and tries whether it can be written.
+    pub(super) fn open(path: &Path) -> Result<Self, Error> {
+        std::fs::create_dir_all(path).map_err(|error| failed(Self::SETTING, path, &error, ""))?;
+        Output::open(Self::SETTING, &path.join("login.hgrm"))?;
+        Ok(Self(path.to_owned()))
+    }
+
+    pub(super) fn write(self, result: &serde_json::Value) -> Result<(), Error> {
+        for (name, text) in loadgen::named_distributions(result) {
+            Output::open(Self::SETTING, &self.0.join(name))?.write(text.as_bytes())?;
+        }
+        Ok(())
+    }
+}
+
 fn failed(setting: &'static str, path: &Path, error: &io::Error, instead: &str) -> Error {
     Error::Plan {
         setting,

@@ -1,7 +1,10 @@
-//! The generator's event loop: one thread drives all connections, and the stub auth server too if
-//! the plan has one.
+//! The generator's event loop: a thread drives its share of the connections. The first thread drives the stub auth
+//! server too, if the plan has one.
+
+pub(crate) mod threads;
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -23,6 +26,7 @@ use crate::record::{Interval, Recorder};
 use crate::report::{Lap, Progress};
 use crate::stub_auth::Stub;
 use crate::tally::Tally;
+use crate::team::{BARRIER_POLL, Share, Team, ThreadProgress};
 use crate::workload::{Phase, Workload, nanos};
 
 /// How often progress, deadlines and stalls are looked at.
@@ -39,6 +43,14 @@ const SPIN: u64 = 2_000_000;
 pub(crate) struct Engine<'a> {
     shared: Shared<'a>,
     fleet: Box<dyn Fleet>,
+    team: Arc<Team>,
+    share: Share,
+    /// The phase for which this thread is ready, while it waits for the others.
+    next_phase: Option<Phase>,
+    /// The target's resident bytes just before the measured part.
+    rss_before: u64,
+    /// The last interval of all threads together.
+    lap: Option<Lap>,
     own_cpu: CpuClock,
     process: Option<(Processes, process::Reading)>,
     began: u64,
@@ -54,8 +66,8 @@ pub(crate) struct Engine<'a> {
 }
 
 impl<'a> Engine<'a> {
-    pub(crate) fn new(plan: &'a Plan) -> Result<Self, Error> {
-        let process = match Processes::new(&plan.pids)? {
+    pub(crate) fn new(plan: &'a Plan, team: &Arc<Team>, share: Share) -> Result<Self, Error> {
+        let process = match Processes::new(&plan.pids)?.filter(|_| share.is_first()) {
             None => None,
             Some(processes) => {
                 let reading = processes.at_begin()?;
@@ -63,28 +75,37 @@ impl<'a> Engine<'a> {
             }
         };
         let poll = Poll::new().map_err(Error::kernel("cannot make a poll"))?;
-        let stub = match plan.stub_auth.as_ref().filter(|stub| stub.listens()) {
+        let stub = match plan
+            .stub_auth
+            .as_ref()
+            .filter(|stub| stub.listens() && share.is_first())
+        {
             None => None,
             Some(config) => Some(Stub::listen(config, poll.registry())?),
         };
         let now = clock::now();
         let fleet: Box<dyn Fleet> = if plan.is_mail() {
-            Box::new(Sessions::new(plan)?)
+            Box::new(Sessions::new(plan, team, share)?)
         } else {
-            Box::new(Lookups::new(plan))
+            Box::new(Lookups::new(plan, share))
         };
         Ok(Self {
             shared: Shared {
                 plan,
                 poll,
                 stub,
-                workload: Workload::new(plan),
-                tally: Tally::new(plan, Recorder::new(plan)?, now),
+                workload: Workload::new(plan).only(share),
+                tally: Tally::new(plan, team, Recorder::new(plan)?, now),
                 words: Words::new(plan),
                 scratch: vec![0; READ_SIZE],
                 held: false,
             },
             fleet,
+            team: Arc::clone(team),
+            share,
+            next_phase: None,
+            rss_before: 0,
+            lap: None,
             own_cpu: CpuClock::of_this_thread(),
             process,
             began: now,
@@ -106,6 +127,11 @@ impl<'a> Engine<'a> {
         progress: &mut dyn FnMut(&Progress),
     ) -> Result<Outcome, Error> {
         let driven = self.drive(stop, progress);
+        match &driven {
+            Ok(Ended::AsPlanned) => {}
+            Ok(ended) => self.team.cut_short(ended.clone()),
+            Err(error) => self.team.cut_short(Ended::Failed(error.to_string())),
+        }
         self.finish(driven)
     }
 
@@ -136,7 +162,7 @@ impl<'a> Engine<'a> {
                 end,
             }),
             watch_end: self.watch_end,
-            sessions: self.fleet.into_session_log(now),
+            sessions: self.fleet.into_session_log(&mut self.shared.tally, now),
             tally: self.shared.tally,
             process: self.process,
             ended,
@@ -158,6 +184,9 @@ impl<'a> Engine<'a> {
             if stop.load(Ordering::Relaxed) {
                 return Ok(Ended::Interrupted);
             }
+            if let Some(ended) = self.team.early_end() {
+                return Ok(ended);
+            }
             let timeout = Some(self.timeout(now));
             match self.shared.poll.poll(&mut events, timeout) {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
@@ -175,6 +204,7 @@ impl<'a> Engine<'a> {
         now: u64,
         progress: &mut dyn FnMut(&Progress),
     ) -> Result<Option<Ended>, Error> {
+        self.pass_barrier(now)?;
         if now >= self.next_tick || now >= self.phase_end || self.phase_is_over() {
             self.next_tick = now + TICK;
             if let Some(ended) = self.tick(now, progress)? {
@@ -211,6 +241,10 @@ impl<'a> Engine<'a> {
     }
 
     fn timeout(&self, now: u64) -> Duration {
+        if let Some(phase) = self.next_phase {
+            let is_imminent = self.team.start_of(phase).is_some();
+            return Duration::from_nanos(if is_imminent { 0 } else { BARRIER_POLL });
+        }
         let tick = if self.fleet.due_soon() {
             QUEUE_RETRY
         } else {
@@ -226,7 +260,7 @@ impl<'a> Engine<'a> {
     }
 
     fn all_connected(&self) -> bool {
-        self.shared.tally.connected >= self.shared.plan.connections as usize
+        self.shared.tally.connected >= self.share.connections(self.shared.plan.connections).len()
     }
 
     fn phase_is_over(&self) -> bool {
@@ -242,24 +276,22 @@ impl<'a> Engine<'a> {
         self.fleet.tick(&mut self.shared, now)?;
         let over = self.phase_is_over();
         match self.shared.workload.phase {
+            _ if self.next_phase.is_some() => {}
             Phase::Connect if self.all_connected() => {
                 self.after_connect(now)?;
             }
-            Phase::Preload if over => self.warm_up(now)?,
+            Phase::Preload if over => self.after_preload()?,
             Phase::WarmUp if now >= self.phase_end => {
                 // Its logins are awaited: what they cost is not for the measured part.
                 self.shared.workload.stop();
                 if self.shared.tally.outstanding == 0 {
-                    self.measure()?;
+                    self.ready_for(Phase::Measure)?;
                 } else {
                     self.phase_end = now + WARM_UP_ENDS;
                 }
             }
-            Phase::Measure => self.measuring(now),
-            Phase::Watch if !self.fleet.is_watching() => {
-                self.watch_end = Some(self.mark(Processes::cpu_only));
-                self.shared.workload.enter(Phase::Drain, now, 0);
-            }
+            Phase::Measure => self.measuring(now)?,
+            Phase::Watch if !self.fleet.is_watching() => self.ready_for(Phase::Drain)?,
             Phase::Drain if over && !self.fleet.busy() => {
                 progress(&self.progress(now));
                 return Ok(Some(Ended::AsPlanned));
@@ -275,7 +307,7 @@ impl<'a> Engine<'a> {
     }
 
     /// The measured part ends when its time is over and all its logins have ended.
-    fn measuring(&mut self, now: u64) {
+    fn measuring(&mut self, now: u64) -> Result<(), Error> {
         if now >= self.phase_end {
             self.phase_end = u64::MAX;
             if !self.shared.workload.paced() {
@@ -285,14 +317,54 @@ impl<'a> Engine<'a> {
             self.until = Some((self.mark(Processes::cpu_only), answered));
         }
         if self.phase_end == u64::MAX && self.phase_is_over() {
-            self.end = Some(self.mark(Processes::at_end));
-            self.shared.tally.recorder.end(now);
-            let next = match self.fleet.is_watching() {
-                true => Phase::Watch,
-                false => Phase::Drain,
+            let next = if self.fleet.is_watching() {
+                Phase::Watch
+            } else {
+                Phase::Drain
             };
-            self.shared.workload.enter(next, now, 0);
+            self.ready_for(next)?;
         }
+        Ok(())
+    }
+
+    /// This thread has ended its phase. The next one begins when all threads have.
+    fn ready_for(&mut self, phase: Phase) -> Result<(), Error> {
+        // The wall time of the phase must not contain the reading of a large memory map.
+        if let (Phase::Measure, Some((processes, _))) = (phase, &self.process) {
+            self.rss_before = processes.at_begin()?.rss;
+        }
+        self.phase_end = u64::MAX;
+        self.next_phase = Some(phase);
+        let now = clock::now();
+        self.team.arrive(phase, now);
+        self.pass_barrier(now)
+    }
+
+    /// Begins the phase that this thread waits for, if its time has come.
+    fn pass_barrier(&mut self, now: u64) -> Result<(), Error> {
+        let Some(phase) = self.next_phase else {
+            return Ok(());
+        };
+        let Some(start) = self.team.start_of(phase).filter(|start| *start <= now) else {
+            return Ok(());
+        };
+        self.next_phase = None;
+        if let Some(outages) = &mut self.shared.tally.outages {
+            outages.enter(phase, start);
+        }
+        match phase {
+            Phase::WarmUp => return self.warm_up(start),
+            Phase::Measure => return self.measure(start),
+            _ if self.shared.workload.phase == Phase::Watch => {
+                self.watch_end = Some(self.mark(Processes::cpu_only))
+            }
+            _ => {
+                self.end = Some(self.mark(Processes::at_end));
+                self.shared.tally.recorder.end(start);
+            }
+        }
+        self.shared.workload.enter(phase, start, 0);
+        Ok(())
     }
 
     /// The run ends before its time: what was not answered counts with the time it has waited.
@@ -324,7 +396,10 @@ impl<'a> Engine<'a> {
         let silent = now.saturating_sub(self.shared.tally.alive);
         let limit = nanos(self.shared.plan.reply_timeout);
         let first_limit = HANDSHAKE.min(limit);
-        if self.shared.tally.recorder.replies == 0 && silent > first_limit {
+        if self.shared.tally.recorder.replies == 0
+            && silent > first_limit
+            && self.team.total(|thread| thread.replies) == 0
+        {
             let waited = Duration::from_nanos(first_limit);
             return Err(self.fleet.handshake_error(
                 &self.shared,
@@ -333,7 +408,9 @@ impl<'a> Engine<'a> {
         }
         let due = self.shared.tally.outstanding > 0 || !self.all_connected();
         let too_long = now.saturating_sub(self.began) > nanos(self.shared.plan.time_limit);
-        Ok(if due && silent > limit {
+        // The watch has its own end, and an outage in it is what a run with --recovery measures.
+        let may_be_silent = self.next_phase.is_some() || self.shared.workload.phase == Phase::Watch;
+        Ok(if due && !may_be_silent && silent > limit {
             Some(Ended::NoAnswer)
         } else {
             too_long.then_some(Ended::TimeLimit)
@@ -351,31 +428,30 @@ impl<'a> Engine<'a> {
                     .enter(Phase::Preload, now, u64::from(count));
                 self.proceed_all(now)
             }
-            _ => self.warm_up(now),
+            _ => self.after_preload(),
         }
     }
 
-    fn warm_up(&mut self, now: u64) -> Result<(), Error> {
+    fn after_preload(&mut self) -> Result<(), Error> {
         let storm = matches!(self.shared.plan.load, Load::Storm { .. });
         if self.shared.plan.warm_up.is_zero() || storm {
-            return self.measure();
+            return self.ready_for(Phase::Measure);
         }
+        self.ready_for(Phase::WarmUp)
+    }
+
+    fn warm_up(&mut self, now: u64) -> Result<(), Error> {
         self.phase_end = now + nanos(self.shared.plan.warm_up);
         self.shared.workload.enter(Phase::WarmUp, now, u64::MAX);
         self.proceed_all(now)
     }
 
-    fn measure(&mut self) -> Result<(), Error> {
-        // The wall time of the phase must not contain the reading of a large memory map.
-        let process = self.process.as_ref();
-        let process = process
-            .map(|(processes, _)| processes.at_begin())
-            .transpose()?;
-        let mark = Mark {
-            process,
-            ..self.mark(Processes::cpu_only)
-        };
-        let now = mark.time;
+    fn measure(&mut self, now: u64) -> Result<(), Error> {
+        let mut mark = self.mark(Processes::cpu_only);
+        mark.time = now;
+        if let Some(reading) = &mut mark.process {
+            reading.rss = self.rss_before;
+        }
         self.begin = Some(mark);
         let storm = matches!(self.shared.plan.load, Load::Storm { .. });
         let budget = match self.shared.plan.amount {
@@ -406,19 +482,36 @@ impl<'a> Engine<'a> {
         }
     }
 
+    fn publish(&mut self) {
+        let recorder = &self.shared.tally.recorder;
+        if recorder.intervals_ended() > self.interval.0 {
+            self.interval = (recorder.intervals_ended(), recorder.last_interval());
+        }
+        let own = ThreadProgress {
+            replies: recorder.replies,
+            measured: recorder.measured,
+            errors: self.shared.tally.checker.errors.total(),
+            last_interval: self.interval.1.clone(),
+        };
+        self.team.publish(self.share, own);
+    }
+
+    /// The progress of all threads.
     fn progress(&mut self, now: u64) -> Progress {
+        self.publish();
+        let replies = self.team.total(|thread| thread.replies);
         let since = |mark: &Mark| now.saturating_sub(mark.time);
         let phase = self.shared.workload.phase;
         let share = |done: u64, all: u64| (done as f64 / all.max(1) as f64).min(1.0);
         let done = match (phase, self.shared.plan.users, self.shared.plan.amount) {
-            (Phase::Preload, Users::Known { count, .. }, _) => {
-                share(self.shared.tally.recorder.replies, u64::from(count))
-            }
+            (Phase::Preload, Users::Known { count, .. }, _) => share(replies, u64::from(count)),
             (Phase::Measure, _, amount) => match (self.shared.plan.load, amount) {
                 (Load::Storm { within }, _) => {
                     share(self.begin.as_ref().map_or(0, since), nanos(within))
                 }
-                (_, Amount::Lookups(count)) => share(self.shared.tally.recorder.measured, count),
+                (_, Amount::Lookups(count)) => {
+                    share(self.team.total(|thread| thread.measured), count)
+                }
                 (_, Amount::Time(time)) => share(self.begin.as_ref().map_or(0, since), nanos(time)),
             },
             (Phase::Watch, ..) => {
@@ -428,17 +521,17 @@ impl<'a> Engine<'a> {
             (Phase::Drain, ..) => 1.0,
             _ => 0.0,
         };
-        let errors = self.shared.tally.checker.errors.total();
-        let recorder = &self.shared.tally.recorder;
-        if recorder.intervals_ended() > self.interval.0 {
-            self.interval = (recorder.intervals_ended(), recorder.last_interval());
+        if self.share.is_first()
+            && let Some(interval) = self.team.interval_after(self.lap.map(|lap| lap.at))
+        {
+            self.lap = Some(Lap::from(&interval));
         }
         Progress {
             phase,
             done,
-            replies: self.shared.tally.recorder.replies,
-            errors,
-            interval: self.interval.1.as_ref().map(Lap::from),
+            replies,
+            errors: self.team.total(|thread| thread.errors),
+            interval: self.lap,
         }
     }
 }

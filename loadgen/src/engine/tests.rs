@@ -117,7 +117,7 @@ fn until(breaks_at: u64, load: Load, in_flight: u32, takes: u64, still: Range<u6
         ..Plan::new(Target::Login("/a".into()))
     };
     simulated::set(BEGAN);
-    let mut engine = Engine::new(&plan).unwrap();
+    let mut engine = Engine::new(&plan, &Arc::new(Team::new(1)), Share::WHOLE).unwrap();
     let still = BEGAN + still.start..BEGAN.saturating_add(still.end);
     let answer = Rc::new(Cell::new(0));
     engine.fleet = Box::new(Simulated {
@@ -238,7 +238,7 @@ fn what_is_never_answered_counts_with_its_wait() {
         &report,
         &[
             "PARTIAL RESULT: no target answered anything for 3s (--reply-timeout)",
-            "lookups/s       2,000\n",
+            "logins/s        2,000\n",
             "NOTE 4 of 8004 logins were not answered",
             "ERROR unanswered: 4\n",
         ],

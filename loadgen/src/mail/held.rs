@@ -5,16 +5,16 @@ use super::{Sessions, State};
 use crate::error::Error;
 use crate::fleet::Shared;
 use crate::plan::Plan;
-use crate::tally::Failure;
+use crate::tally::{Failure, Tally};
 
 /// A command whose answer is not whole yet.
 #[derive(Clone, Copy)]
 pub(super) struct PendingCommand {
-    sent: u64,
+    pub(super) sent: u64,
     /// When the last byte came, or the command was sent.
-    heard: u64,
-    longest_pause: u64,
-    bytes: u64,
+    pub(super) heard: u64,
+    pub(super) longest_pause: u64,
+    pub(super) bytes: u64,
 }
 
 impl PendingCommand {
@@ -35,7 +35,12 @@ pub(super) fn activities(plan: &Plan) -> Vec<Activity> {
     by_target.sort_by_key(|index| index % plan.targets.len());
     let chosen = (0..).zip(by_target);
     let chosen = chosen.filter(|(at, _)| is_among(*at, busy, all));
-    let mut activities = vec![Activity::Idle; all as usize];
+    let usual = if plan.session.is_all_busy() {
+        Activity::Chatty
+    } else {
+        Activity::Idle
+    };
+    let mut activities = vec![usual; all as usize];
     for (at, (_, index)) in (0..).zip(chosen) {
         activities[index] = match is_among(at, fetching, busy) {
             true => Activity::Fetching,
@@ -91,9 +96,10 @@ impl Sessions {
         };
         let PendingCommand { sent, heard, .. } = asked;
         self.log.paused(asked.longest_pause, sent, heard);
-        match is_good {
-            true => self.log.answered(client.activity, sent, asked.bytes, heard),
-            false => self.log.refused(),
+        if is_good {
+            self.log.answered(client.activity, &asked);
+        } else {
+            self.log.refused();
         }
         if heard >= client.until {
             self.leave(index, heard);
@@ -105,12 +111,15 @@ impl Sessions {
         if let Some(mut asked) = self.clients[index].asked {
             asked.hear(0, now);
             self.log.paused(asked.longest_pause, asked.sent, now);
+            self.log.unanswered(self.clients[index].activity, &asked);
         }
     }
 
-    /// Ends the notes about commands.
-    pub(super) fn end_log(&mut self, now: u64) {
+    /// Ends the notes about phases, commands and outages.
+    pub(super) fn end_log(&mut self, tally: &mut Tally, now: u64) {
+        self.end_outages(tally, now);
         for index in 0..self.clients.len() {
+            self.clients[index].end_phase(&mut self.log, now);
             self.unanswered(index, now);
         }
         self.log.end(now);
@@ -119,7 +128,8 @@ impl Sessions {
     /// The run ends: each session says goodbye as soon as it has its answer.
     pub(super) fn drain(&mut self, shared: &mut Shared<'_>, now: u64) -> Result<(), Error> {
         self.drained = true;
-        self.end_log(now);
+        self.give_up_recovery(shared, now)?;
+        self.end_log(&mut shared.tally, now);
         for index in 0..self.clients.len() {
             let client = &mut self.clients[index];
             client.until = now;

@@ -1,8 +1,12 @@
 //! What is noted about mail sessions beyond their logins.
 
 use std::process::ExitStatus;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use super::dialogue::Activity;
+use super::held::PendingCommand;
+use super::phases::LoginPhase;
 use crate::ending::{Group, Groups};
 use crate::error::Error;
 use crate::latency::{Percentiles, encoded};
@@ -10,6 +14,7 @@ use crate::plan::Plan;
 use crate::record::Recorder;
 use crate::report::export::points;
 use crate::report::{Exec, Handshakes, Held, Pauses, SessionFigures};
+use crate::team::Team;
 use crate::workload::nanos;
 
 /// The number of sessions is noted this often in an interval, so that a picture shows a drop as a step.
@@ -17,7 +22,11 @@ const SAMPLES: u64 = 4;
 
 pub(crate) struct SessionLog {
     figures: SessionFigures,
-    held: u64,
+    team: Arc<Team>,
+    command_every: u64,
+    /// The longest pauses before the start of `--exec`, and since, in nanoseconds.
+    longest_before_exec: u64,
+    longest_since_exec: u64,
     /// The beginning of the measured part, and of the time in which commands count.
     began: Option<u64>,
     commands_from: Option<u64>,
@@ -28,14 +37,18 @@ pub(crate) struct SessionLog {
     pauses: Recorder,
     by_handshake: Groups,
     by_command: Groups,
+    by_phase: Groups,
 }
 
 impl SessionLog {
-    pub(super) fn new(plan: &Plan) -> Result<Self, Error> {
+    pub(super) fn new(plan: &Plan, team: &Arc<Team>) -> Result<Self, Error> {
         let groups = |by, names: [&str; 2]| Groups::new(by, names.map(str::to_owned).into());
         Ok(Self {
             figures: SessionFigures::default(),
-            held: 0,
+            team: Arc::clone(team),
+            command_every: nanos(plan.session.command_every),
+            longest_before_exec: 0,
+            longest_since_exec: 0,
             began: None,
             commands_from: None,
             is_over: false,
@@ -45,6 +58,7 @@ impl SessionLog {
             pauses: Recorder::new(plan)?,
             by_handshake: groups("handshake", ["full", "resumed"]),
             by_command: groups("command", ["NOOP", "fetch"]),
+            by_phase: Groups::new("phase", LoginPhase::NAMES.map(str::to_owned).into()),
         })
     }
 
@@ -72,7 +86,7 @@ impl SessionLog {
     pub(super) fn tick(&mut self, now: u64) {
         if self.began.is_some() && !self.is_over && now >= self.next_sample {
             self.next_sample = now + self.sample_every;
-            let (at, sessions) = (self.seconds_at(now), self.held);
+            let (at, sessions) = (self.seconds_at(now), self.team.sessions.load(Relaxed));
             self.figures.held.push(Held { at, sessions });
         }
     }
@@ -88,13 +102,17 @@ impl SessionLog {
         self.by_handshake.record(is_resumed.into(), took.max(1));
     }
 
+    pub(super) fn phase(&mut self, phase: LoginPhase, took: u64) {
+        self.by_phase.record(phase as usize, took.max(1));
+    }
+
     pub(super) fn entered(&mut self) {
-        self.held += 1;
-        self.figures.most = self.figures.most.max(self.held);
+        let held = self.team.sessions.fetch_add(1, Relaxed) + 1;
+        self.figures.most = self.figures.most.max(held);
     }
 
     pub(super) fn left(&mut self) {
-        self.held -= 1;
+        self.team.sessions.fetch_sub(1, Relaxed);
     }
 
     pub(super) fn lost(&mut self) {
@@ -106,13 +124,34 @@ impl SessionLog {
         self.commands_from.is_some_and(|from| sent >= from) && !self.is_over
     }
 
-    /// A command has its whole answer, of length `bytes`.
-    pub(super) fn answered(&mut self, activity: Activity, sent: u64, bytes: u64, now: u64) {
-        if self.counts(sent) {
-            let is_fetch = activity == Activity::Fetching;
-            let took = now.saturating_sub(sent).max(1);
-            self.by_command.record(is_fetch.into(), took);
-            self.figures.fetched_bytes += if is_fetch { bytes } else { 0 };
+    /// A command has its whole answer.
+    pub(super) fn answered(&mut self, activity: Activity, command: &PendingCommand) {
+        if self.counts(command.sent) {
+            self.record_command(activity, command);
+            if activity == Activity::Fetching {
+                self.figures.fetches += 1;
+                self.figures.fetched_bytes += command.bytes;
+            }
+        }
+    }
+
+    /// A command will get no answer that counts. If it is stalled, it is recorded with the time that it has waited.
+    pub(super) fn unanswered(&mut self, activity: Activity, command: &PendingCommand) {
+        if self.counts(command.sent) && command.longest_pause >= self.command_every {
+            self.record_command(activity, command);
+        }
+    }
+
+    /// A session sends one command at a time. So the commands that fell due while this one was stalled are recorded too,
+    /// each with the time that it would have waited (coordinated omission).
+    fn record_command(&mut self, activity: Activity, command: &PendingCommand) {
+        let group = usize::from(activity == Activity::Fetching);
+        let took = command.heard.saturating_sub(command.sent);
+        for later in 0..=command.longest_pause / self.command_every {
+            self.by_command.record(
+                group,
+                took.saturating_sub(later * self.command_every).max(1),
+            );
         }
     }
 
@@ -126,19 +165,21 @@ impl SessionLog {
             return;
         }
         self.pauses.took(pause.max(1), now);
-        let longest = match &mut self.figures.exec {
-            Some(exec) => &mut exec.longest_pause,
-            None => &mut self.figures.longest_pause,
+        let longest = if self.team.has_exec_begun.load(Relaxed) {
+            &mut self.longest_since_exec
+        } else {
+            &mut self.longest_before_exec
         };
-        *longest = longest.max(pause as f64 / 1000.0);
+        *longest = pause.max(*longest);
     }
 
     pub(super) fn exec_began(&mut self, now: u64) {
+        self.team.has_exec_begun.store(true, Relaxed);
         self.figures.exec = Some(Exec {
             at: self.seconds_at(now),
             seconds: None,
             status: None,
-            longest_pause_before: self.figures.longest_pause,
+            longest_pause_before: 0.0,
             longest_pause: 0.0,
         });
     }
@@ -150,11 +191,32 @@ impl SessionLog {
         }
     }
 
-    /// The figures, and latencies by handshake and by command.
+    /// Adds the log of another thread. The first thread's has `--exec`, and the sessions of all threads over time.
+    pub(crate) fn add(&mut self, other: Self) -> Result<(), Error> {
+        self.figures.most = self.figures.most.max(other.figures.most);
+        self.figures.lost += other.figures.lost;
+        self.figures.handshakes.full += other.figures.handshakes.full;
+        self.figures.handshakes.resumed += other.figures.handshakes.resumed;
+        self.figures.refused_commands += other.figures.refused_commands;
+        self.figures.fetches += other.figures.fetches;
+        self.figures.fetched_bytes += other.figures.fetched_bytes;
+        self.longest_before_exec = self.longest_before_exec.max(other.longest_before_exec);
+        self.longest_since_exec = self.longest_since_exec.max(other.longest_since_exec);
+        self.pauses.add(other.pauses)?;
+        self.by_handshake.add(other.by_handshake)?;
+        self.by_command.add(other.by_command)?;
+        self.by_phase.add(other.by_phase)
+    }
+
+    /// The figures, and latencies by handshake, by command and by phase.
     pub(crate) fn found(&self) -> Result<(SessionFigures, Vec<Group>), Error> {
         let mut figures = self.figures.clone();
-        if let Some(exec) = &figures.exec {
-            figures.longest_pause = figures.longest_pause.max(exec.longest_pause);
+        let before = self.longest_before_exec as f64 / 1000.0;
+        let since = self.longest_since_exec as f64 / 1000.0;
+        figures.longest_pause = before.max(since);
+        if let Some(exec) = &mut figures.exec {
+            exec.longest_pause_before = before;
+            exec.longest_pause = since;
         }
         let all = &self.pauses.latency;
         if let Some(from) = self.commands_from.filter(|_| !all.is_empty()) {
@@ -169,7 +231,11 @@ impl SessionLog {
                 histogram: encoded(all)?,
             });
         }
-        let groups = [self.by_handshake.found()?, self.by_command.found()?];
+        let groups = [
+            self.by_handshake.found()?,
+            self.by_command.found()?,
+            self.by_phase.found()?,
+        ];
         Ok((figures, groups.concat()))
     }
 }

@@ -5,19 +5,22 @@
 //! |---|---|
 //! | `place`, `transport`, `tickets` | targets, connections, TLS |
 //! | `dialogue` | what is said |
-//! | `held`, `watch` | sessions after their login |
+//! | `phases` | the parts of a login |
+//! | `held`, `watch`, `recovery` | sessions after their login |
 //! | `log` | what is noted about those |
 
 mod dialogue;
 mod held;
 mod log;
+mod phases;
 mod place;
+mod recovery;
 mod tickets;
 mod transport;
 mod watch;
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BinaryHeap, VecDeque};
 use std::io;
 use std::sync::Arc;
 
@@ -29,11 +32,13 @@ use crate::ending::Ending;
 use crate::error::Error;
 use crate::fleet::{Fleet, Shared};
 use crate::plan::{Load, MailTarget, Plan, Security};
-use crate::tally::Failure;
+use crate::tally::{Failure, Tally};
+use crate::team::{Share, Team};
 use crate::workload::{Login, Phase, nanos};
 use dialogue::{Activity, Dialogue, Script, Step};
 use held::{PendingCommand, activities};
 pub(crate) use log::SessionLog;
+use phases::LoginPhase;
 use place::{Place, never, places};
 use tickets::Tickets;
 use transport::{INBOX_MAX, Received, Transport};
@@ -64,6 +69,10 @@ struct Client {
     inbox: Vec<u8>,
     outbox: Vec<u8>,
     login: Option<Login>,
+    /// The running phase of a login of the measured part.
+    phase: Option<LoginPhase>,
+    /// When that phase began, or the session did.
+    phase_began: u64,
     activity: Activity,
     /// When a settled session says goodbye.
     until: u64,
@@ -72,11 +81,20 @@ struct Client {
     awaits_goodbye: bool,
 }
 
-/// All sessions.
+impl Client {
+    fn is_logging_in(&self) -> bool {
+        matches!(self.state, State::Connecting | State::LoggingIn)
+    }
+}
+
+/// The sessions of one thread.
 pub(crate) struct Sessions {
     places: Vec<Place>,
     clients: Vec<Client>,
-    free: Vec<usize>,
+    /// The number of the first client among those of all threads.
+    first_number: usize,
+    /// Free connections are used in turn, so that a light load too reaches all targets from all sources.
+    free: VecDeque<usize>,
     /// When to look at which connection.
     timers: BinaryHeap<Reverse<(u64, usize)>>,
     mark: Option<Vec<u8>>,
@@ -93,11 +111,13 @@ pub(crate) struct Sessions {
 }
 
 impl Sessions {
-    pub(crate) fn new(plan: &Plan) -> Result<Self, Error> {
-        let count = plan.connections as usize;
+    pub(crate) fn new(plan: &Plan, team: &Arc<Team>, share: Share) -> Result<Self, Error> {
+        let numbers = share.connections(plan.connections);
+        let first_number = numbers.start as usize;
+        let count = numbers.len();
         let tickets = Arc::new(Tickets::new(count));
         let places = places(plan, &tickets)?;
-        let watch = Watch::new(&plan.session)?;
+        let watch = Watch::new(&plan.session, share)?;
         let client = |(index, activity)| Client {
             state: State::Idle,
             target: index % places.len(),
@@ -107,6 +127,8 @@ impl Sessions {
             inbox: Vec::new(),
             outbox: Vec::new(),
             login: None,
+            phase: None,
+            phase_began: 0,
             activity,
             until: 0,
             asked: None,
@@ -114,8 +136,15 @@ impl Sessions {
         };
         let mark = plan.session.backend_mark.as_ref();
         Ok(Self {
-            clients: (0..count).zip(activities(plan)).map(client).collect(),
-            free: (0..count).rev().collect(),
+            clients: activities(plan)
+                .into_iter()
+                .enumerate()
+                .skip(first_number)
+                .take(count)
+                .map(client)
+                .collect(),
+            first_number,
+            free: (0..count).collect(),
             places,
             timers: BinaryHeap::new(),
             mark: mark.map(|mark| mark.clone().into_bytes()),
@@ -128,7 +157,7 @@ impl Sessions {
             has_commands: plan.session.is_busy(),
             tickets,
             watch,
-            log: SessionLog::new(plan)?,
+            log: SessionLog::new(plan, team)?,
             drained: false,
             password: Vec::new(),
         })
@@ -136,9 +165,9 @@ impl Sessions {
 
     /// Gives logins to free connections as long as there are both.
     fn hand_out(&mut self, shared: &mut Shared<'_>, now: u64) -> Result<(), Error> {
-        while let Some(index) = self.free.pop() {
+        while let Some(index) = self.free.pop_front() {
             let Some(login) = shared.workload.next(now) else {
-                self.free.push(index);
+                self.free.push_front(index);
                 break;
             };
             shared.tally.begin(now);
@@ -159,13 +188,23 @@ impl Sessions {
         now: u64,
     ) -> Result<(), Error> {
         let client = &mut self.clients[index];
+        // As behind a load balancer: the proxy itself may be what has failed.
+        if login.is_reconnect && login.tried > 0 {
+            client.target = (client.target + 1) % self.places.len();
+        }
         client.login = Some(login);
         client.dialogue = Dialogue::new();
         client.inbox.clear();
         client.outbox.clear();
         client.state = State::Connecting;
+        client.phase = shared
+            .tally
+            .recorder
+            .counts(&login)
+            .then_some(LoginPhase::Connect);
+        client.phase_began = clock::now();
         let address = self.places[client.target].address;
-        let from = shared.plan.source(index);
+        let from = shared.plan.source(self.first_number + index);
         match Transport::connect(address, from, shared.poll.registry(), Token(index)) {
             Ok(transport) => client.transport = Some(transport),
             Err(error) => {
@@ -200,7 +239,9 @@ impl Sessions {
                 }
             }
             let place = &self.places[client.target];
+            client.complete(LoginPhase::Connect, place.mail.security, &mut self.log);
             if let (Security::Tls, Some((config, name))) = (place.mail.security, &place.tls)
+                && let Some(transport) = &mut client.transport
                 && let Err(error) = transport.secure(config, name)
             {
                 return self.failed(shared, index, Failure::NotConnected, Some(error));
@@ -227,8 +268,21 @@ impl Sessions {
         {
             shared.tally.alive = clock::now();
         }
-        if let Some(asked) = client.asked.as_mut().filter(|_| bytes > 0) {
-            asked.hear(bytes, clock::now());
+        if transport.is_secured() {
+            client.complete(
+                LoginPhase::Tls,
+                self.places[client.target].mail.security,
+                &mut self.log,
+            );
+        }
+        if let Some(since) = client.waits_since().filter(|_| bytes > 0) {
+            let now = clock::now();
+            if let (Some(outages), Some(login)) = (&mut shared.tally.outages, client.login) {
+                outages.answered(login.user, since, now);
+            }
+            if let Some(asked) = &mut client.asked {
+                asked.hear(bytes, now);
+            }
         }
         // The answer to a goodbye counts although a reset follows it.
         let over = (read.is_ok() || client.awaits_goodbye) && self.lines(shared, index)?;
@@ -263,8 +317,11 @@ impl Sessions {
             };
             let (begin, end) = (taken, taken + length);
             taken = end + 1;
+            let security = self.places[client.target].mail.security;
             match self.line(shared, index, begin, end) {
-                Step::Wait => {}
+                Step::Wait => {
+                    self.clients[index].complete(LoginPhase::Greeting, security, &mut self.log)
+                }
                 Step::StartTls => {
                     let rest = self.clients[index].inbox.len() - taken;
                     let secured = rest == 0 && self.start_tls(shared, index).is_ok();
@@ -326,6 +383,8 @@ impl Sessions {
         let now = clock::now();
         let client = &mut self.clients[index];
         client.state = State::Entered;
+        client.end_phase(&mut self.log, now);
+        client.phase_began = now;
         self.log.entered();
         if let Some(login) = client.login {
             let is_resumed = client.transport.as_ref().and_then(Transport::is_resumed);
@@ -367,9 +426,11 @@ impl Sessions {
 
     fn refused(&mut self, shared: &mut Shared<'_>, index: usize, temporary: bool) {
         let now = clock::now();
+        self.clients[index].end_phase(&mut self.log, now);
         let Client { login, target, .. } = self.clients[index];
         if let Some(login) = login {
-            if temporary {
+            // The password was right before, and not every proxy marks its failures as temporary.
+            if temporary || login.is_reconnect {
                 shared.tally.heard(now);
                 shared.tally.failed(login, target, Failure::Temporary, now);
                 shared.put_back(now);
@@ -420,6 +481,7 @@ impl Sessions {
     ) -> Result<(), Error> {
         let client = &mut self.clients[index];
         let now = clock::now();
+        client.end_phase(&mut self.log, now);
         match client.state {
             State::Connecting | State::LoggingIn => {
                 let patient = shared.plan.retry.times > 0;
@@ -433,6 +495,7 @@ impl Sessions {
                 }
             }
             State::Entered => {
+                self.reconnect(shared, index, now);
                 self.unanswered(index, now);
                 self.log.left();
                 self.log.lost();
@@ -449,7 +512,7 @@ impl Sessions {
         client.transport = None; // closing takes it out of the poll as well
         client.state = State::Idle;
         client.login = None;
-        self.free.push(index);
+        self.free.push_back(index);
         // Not `hand_out`: a target that refuses connections would be called without end from here.
         Ok(())
     }
@@ -557,8 +620,8 @@ impl Fleet for Sessions {
         self.watch.as_ref().is_some_and(|watch| !watch.is_over())
     }
 
-    fn into_session_log(mut self: Box<Self>, now: u64) -> Option<SessionLog> {
-        self.end_log(now);
+    fn into_session_log(mut self: Box<Self>, tally: &mut Tally, now: u64) -> Option<SessionLog> {
+        self.end_log(tally, now);
         Some(self.log)
     }
 
@@ -567,8 +630,7 @@ impl Fleet for Sessions {
     }
 
     fn abandon(&mut self, each: &mut dyn FnMut(Login, usize)) {
-        let waits = |client: &&Client| matches!(client.state, State::Connecting | State::LoggingIn);
-        for client in self.clients.iter().filter(waits) {
+        for client in self.clients.iter().filter(|client| client.is_logging_in()) {
             if let Some(login) = client.login {
                 each(login, client.target);
             }

@@ -88,6 +88,11 @@ impl Transport {
             .is_some_and(|tls| tls.negotiated_cipher_suite().is_some())
     }
 
+    /// Whether the TLS handshake is complete.
+    pub(crate) fn is_secured(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| !tls.is_handshaking())
+    }
+
     /// TLS begins.
     pub(crate) fn secure(
         &mut self,

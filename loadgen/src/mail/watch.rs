@@ -6,6 +6,7 @@ use std::process::{Child, Command, Stdio};
 use super::log::SessionLog;
 use crate::error::Error;
 use crate::plan::Session;
+use crate::team::Share;
 use crate::workload::nanos;
 
 /// Runs its argument when a line comes, and nothing if the generator ends before.
@@ -22,15 +23,19 @@ pub(super) struct Watch {
 
 impl Watch {
     /// Starts the command's shell at once. With thousands of sockets open that would itself pause the sessions.
-    pub(super) fn new(session: &Session) -> Result<Option<Self>, Error> {
+    pub(super) fn new(session: &Session, share: Share) -> Result<Option<Self>, Error> {
         let Some(length) = session.watch else {
             return Ok(None);
         };
-        let shell = session.exec.as_ref().map(|command| {
-            let mut shell = Command::new("sh");
-            shell.args(["-c", ON_CUE, command]);
-            shell.stdin(Stdio::piped()).stdout(io::stderr()).spawn()
-        });
+        let shell = session
+            .exec
+            .as_ref()
+            .filter(|_| share.is_first())
+            .map(|command| {
+                let mut shell = Command::new("sh");
+                shell.args(["-c", ON_CUE, command]);
+                shell.stdin(Stdio::piped()).stdout(io::stderr()).spawn()
+            });
         Ok(Some(Self {
             length: nanos(length),
             began: None,

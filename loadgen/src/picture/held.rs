@@ -1,4 +1,4 @@
-//! The chart of mail sessions over time: a mass return is a rise in it, and lost sessions are a drop.
+//! The charts of sessions, and of users in service, over time: a mass return is a rise, and an outage a drop.
 
 use plotters::coord::Shift;
 use plotters::prelude::*;
@@ -6,21 +6,66 @@ use plotters::prelude::*;
 use super::axis::Axis;
 use super::{Curve, Drawn, FONT, GRID, draw_legend, framed};
 use crate::report::table::grouped;
-use crate::saved::Saved;
 
 /// The axis ends a little above the highest line.
 const HEADROOM: f64 = 1.1;
 
-pub(super) fn draw<B: DrawingBackend>(area: &DrawingArea<B, Shift>, runs: &[Curve]) -> Drawn<B> {
-    let all = || runs.iter().flat_map(|(run, _)| run.held());
-    let end = all().map(|held| held.at).fold(1.0, f64::max);
+/// One run's count over time.
+pub(super) struct CountLine {
+    label: String,
+    /// Seconds and count.
+    points: Vec<(f64, f64)>,
+    exec_at: Option<f64>,
+    colour: RGBColor,
+}
+
+impl CountLine {
+    fn new((run, colour): &Curve, summary: &str, points: Vec<(f64, f64)>) -> Option<Self> {
+        (!points.is_empty()).then(|| Self {
+            label: format!("{}: {summary}", run.name),
+            points,
+            exec_at: run.json["sessions"]["exec"]["at"].as_f64(),
+            colour: *colour,
+        })
+    }
+
+    pub(super) fn of_sessions(curve @ (run, _): &Curve) -> Option<Self> {
+        let lost = grouped(run.json["sessions"]["lost"].as_u64().unwrap_or(0));
+        let points = run
+            .held()
+            .into_iter()
+            .map(|held| (held.at, held.sessions as f64));
+        Self::new(curve, &format!("{lost} lost"), points.collect())
+    }
+
+    pub(super) fn of_users(curve @ (run, _): &Curve) -> Option<Self> {
+        let recovery = run.recovery()?;
+        let summary = format!(
+            "{} hit, {} never back",
+            grouped(recovery.hit),
+            grouped(recovery.never_back)
+        );
+        let points = recovery
+            .in_service
+            .iter()
+            .map(|point| (point.at, point.users as f64));
+        Self::new(curve, &summary, points.collect())
+    }
+}
+
+pub(super) fn draw<B: DrawingBackend>(
+    area: &DrawingArea<B, Shift>,
+    subject: &str,
+    lines: &[CountLine],
+) -> Drawn<B> {
+    let all = || lines.iter().flat_map(|line| &line.points);
+    let end = all().map(|(at, _)| *at).fold(1.0, f64::max);
     // Fewer would put marks between whole numbers.
-    let top = all().map(|held| held.sessions).fold(10, u64::max) as f64 * HEADROOM;
-    let exec_at = |run: &Saved| run.json["sessions"]["exec"]["at"].as_f64();
-    let title = match runs.iter().any(|(run, _)| exec_at(run).is_some()) {
-        true => "Sessions over time: --exec at the vertical line",
-        false => "Sessions over time",
-    };
+    let top = all().map(|(_, count)| *count).fold(10.0, f64::max) * HEADROOM;
+    let mut title = format!("{subject} over time");
+    if lines.iter().any(|line| line.exec_at.is_some()) {
+        title.push_str(": --exec at the vertical line");
+    }
     let mut chart = ChartBuilder::on(area)
         .caption(title, (FONT, 22))
         .margin(12)
@@ -36,14 +81,16 @@ pub(super) fn draw<B: DrawingBackend>(area: &DrawingArea<B, Shift>, runs: &[Curv
         .x_label_formatter(&|seconds| format!("{}", (seconds * 10.0).round() / 10.0))
         .y_label_formatter(&|count| grouped(*count as u64))
         .draw()?;
-    for &(ref run, colour) in runs {
-        let lost = grouped(run.json["sessions"]["lost"].as_u64().unwrap_or(0));
-        let line = run.held().into_iter().map(|it| (it.at, it.sessions as f64));
+    for line in lines {
+        let colour = line.colour;
         chart
-            .draw_series(LineSeries::new(line, colour.stroke_width(2)))?
-            .label(framed(&format!("{}: {lost} lost", run.name)))
+            .draw_series(LineSeries::new(
+                line.points.iter().copied(),
+                colour.stroke_width(2),
+            ))?
+            .label(framed(&line.label))
             .legend(move |(x, y)| PathElement::new([(x, y), (x + 24, y)], colour.stroke_width(2)));
-        if let Some(at) = exec_at(run) {
+        if let Some(at) = line.exec_at {
             chart.draw_series(LineSeries::new([(at, 0.0), (at, top)], colour))?;
         }
     }

@@ -15,6 +15,7 @@ use crate::report::table::micros;
 use crate::saved::{Saved, Slice};
 use axis::Axis;
 use canvas::Canvas;
+use held::CountLine;
 
 /// Width and height of one chart in pixels.
 const CHART: (u32, u32) = (1100, 500);
@@ -100,11 +101,15 @@ const PAUSES: Subject = Subject {
     title: "Pauses",
     share: "share of commands with a shorter pause",
 };
+const OUTAGES: Subject = Subject {
+    title: "Time without service",
+    share: "share of the users hit who were back sooner",
+};
 
 enum Chart {
     ByPercentile(Subject, Vec<Curve>),
     OverTime(Subject, Vec<Curve>),
-    Held(Vec<Curve>),
+    Counts(&'static str, Vec<CountLine>),
 }
 
 /// The charts of a sheet, from the top.
@@ -112,14 +117,26 @@ fn charts(runs: &[Saved]) -> Vec<Chart> {
     let logins: Vec<_> = runs.iter().cloned().zip(COLOURS).collect();
     let pauses = |(run, colour): &Curve| Some((run.pauses()?, *colour));
     let pauses: Vec<_> = logins.iter().filter_map(pauses).collect();
-    let mut held = logins.clone();
-    held.retain(|(run, _)| !run.held().is_empty());
-    let mut charts = vec![
-        Chart::ByPercentile(LOGINS, logins.clone()),
-        Chart::OverTime(LOGINS, logins),
-    ];
+    let held: Vec<_> = logins.iter().filter_map(CountLine::of_sessions).collect();
+    let in_service: Vec<_> = logins.iter().filter_map(CountLine::of_users).collect();
+    let outages = |(run, colour): &Curve| Some((run.outages()?, *colour));
+    let outages: Vec<_> = logins.iter().filter_map(outages).collect();
+    // The logins of such runs only set the sessions up.
+    let is_only_recovery = in_service.len() == runs.len() && held.len() == runs.len();
+    let mut charts = Vec::new();
+    if !in_service.is_empty() {
+        charts.push(Chart::Counts("Users in service", in_service));
+    }
+    if !outages.is_empty() {
+        charts.push(Chart::ByPercentile(OUTAGES, outages));
+    }
+    if is_only_recovery {
+        return charts;
+    }
+    charts.push(Chart::ByPercentile(LOGINS, logins.clone()));
+    charts.push(Chart::OverTime(LOGINS, logins));
     if !held.is_empty() {
-        charts.push(Chart::Held(held));
+        charts.push(Chart::Counts("Sessions", held));
     }
     if !pauses.is_empty() {
         charts.push(Chart::OverTime(PAUSES, pauses.clone()));
@@ -151,7 +168,7 @@ fn sheet<B: DrawingBackend>(backend: B, charts: &[Chart]) -> Result<(), String> 
         let drawn = match chart {
             Chart::ByPercentile(subject, runs) => by_percentile(part, *subject, runs),
             Chart::OverTime(subject, runs) => over_time(part, *subject, runs),
-            Chart::Held(runs) => held::draw(part, runs),
+            Chart::Counts(subject, lines) => held::draw(part, subject, lines),
         };
         drawn.map_err(|error| error.to_string())?;
     }
@@ -267,7 +284,7 @@ fn over_time<B: DrawingBackend>(
         .flat_map(|one| [one.latency.p50, one.latency.max])
         .collect();
     if latencies.is_empty() {
-        return Ok(()); // merged results have no intervals
+        return Ok(()); // a merged result may have no intervals
     }
     let latencies = Axis::around(latencies.into_iter());
     let mut chart = ChartBuilder::on(area)

@@ -124,12 +124,20 @@ pub struct Session {
     /// A command for `sh`, started after half of the watch. The watch lasts until it has ended.
     #[serde(skip_serializing_if = "is_default")]
     pub exec: Option<String>,
+    /// Measure recovery: clients that lose their session come back, and users may change their backend. A user who waits
+    /// this long for an answer counts as without service too.
+    #[serde(skip_serializing_if = "is_default")]
+    pub recovery: Option<Duration>,
 }
 
 const COMMAND_EVERY: Duration = Duration::from_secs(1);
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
+}
+
+fn is_one(count: &u32) -> bool {
+    *count == 1
 }
 
 fn is_usual_pace(every: &Duration) -> bool {
@@ -144,7 +152,12 @@ impl Session {
 
     /// Whether some sessions send commands.
     pub(crate) fn is_busy(&self) -> bool {
-        self.chatty > 0 || self.fetching > 0
+        self.chatty > 0 || self.fetching > 0 || self.is_all_busy()
+    }
+
+    /// Whether no session idles. An idle one could not tell when its backend has stopped answering.
+    pub(crate) fn is_all_busy(&self) -> bool {
+        self.recovery.is_some() && self.watch.is_some()
     }
 }
 
@@ -163,6 +176,7 @@ impl Default for Session {
             command_every: COMMAND_EVERY,
             watch: None,
             exec: None,
+            recovery: None,
         }
     }
 }
@@ -193,6 +207,16 @@ pub enum Users {
         /// The first number. A director that is driven again needs another.
         first: u32,
     },
+}
+
+impl Users {
+    /// The number of known users. `None`: all are new.
+    pub(crate) fn known(self) -> Option<u32> {
+        match self {
+            Self::Known { count, .. } => Some(count),
+            Self::New { .. } => None,
+        }
+    }
 }
 
 /// When the measured part ends.
@@ -262,7 +286,10 @@ pub struct Plan {
     pub reply_timeout: Duration,
     /// Measure CPU time and memory of these processes, together.
     pub pids: Vec<u32>,
-    /// Pin the generator's thread to this CPU.
+    /// Threads that share the logins and the connections. Several are pinned, each to a CPU of its own.
+    #[serde(skip_serializing_if = "is_one")]
+    pub threads: u32,
+    /// Pin the generator's first thread to this CPU, and the others to the next ones.
     pub pin: Option<usize>,
     /// Sleep until the next login is due instead of spinning: it may be sent a millisecond or two late, which
     /// counts in its latency, but the CPU is free for others.
@@ -307,6 +334,7 @@ impl Plan {
             reply_timeout: Duration::from_secs(65),
             pids: Vec::new(),
             pin: None,
+            threads: 1,
             relaxed: false,
             interval: Duration::from_secs(1),
             expect_host: true,

@@ -1,16 +1,20 @@
 //! A result as files: JSON, and the formats of HdrHistogram's own tools.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::time::{Duration, SystemTime};
 
 use hdrhistogram::Histogram;
+use hdrhistogram::serialization::V2DeflateSerializer;
 use hdrhistogram::serialization::interval_log::IntervalLogWriterBuilder;
-use hdrhistogram::serialization::{Deserializer, V2DeflateSerializer};
 use homing_wire::hgrm::{NANOS_PER_MICRO, percentile_distribution};
 use homing_wire::ranks::{Step, distribution};
+use serde_json::Value;
 
 use super::{Point, Report};
 use crate::error::Error;
+use crate::latency::{decoded, from_bytes};
+use crate::record::Interval;
 
 /// Latencies are nanoseconds; the log has its maxima in milliseconds.
 const NANOS_PER_MILLI: f64 = 1e6;
@@ -41,35 +45,65 @@ impl Report {
     /// The interval log, as HdrHistogram's `HistogramLogReader` reads it. Values are nanoseconds,
     /// the maximum of each line milliseconds.
     pub fn hlog(&self) -> Result<Vec<u8>, Error> {
-        let failed =
-            |error: String| Error::kernel("cannot write an interval log")(io::Error::other(error));
-        let begin = SystemTime::UNIX_EPOCH + Duration::from_secs_f64(self.began.max(0.0));
-        let (mut text, mut serializer) = (Vec::new(), V2DeflateSerializer::new());
-        let mut head = IntervalLogWriterBuilder::new();
-        head.add_comment("[Histogram log format version 1.3]")
-            .add_comment(
-                "loadgen: login latencies in nanoseconds; maxima of the lines in milliseconds",
-            );
-        if let Some(partial) = self.partial() {
-            head.add_comment(&partial);
-        }
-        let mut log = head
-            .with_start_time(begin)
-            .with_base_time(begin)
-            .with_max_value_divisor(NANOS_PER_MILLI)
-            .begin_log_with(&mut text, &mut serializer)
-            .map_err(|error| failed(error.to_string()))?;
-        for interval in &self.intervals {
-            let histogram: Histogram<u64> = Deserializer::new()
-                .deserialize(&mut interval.encoded.as_slice())
-                .map_err(|error| failed(error.to_string()))?;
-            let at = Duration::from_secs_f64(interval.at);
-            let length = Duration::from_secs_f64(interval.seconds);
-            log.write_histogram(&histogram, at, length, None)
-                .map_err(|error| failed(format!("{error:?}")))?;
-        }
-        Ok(text)
+        interval_log(self.began, self.partial(), &self.intervals)
     }
+}
+
+/// The phases, the commands and the time without service of a result in JSON, each as `.hgrm`, by the name of its file.
+pub fn named_distributions(result: &Value) -> BTreeMap<String, String> {
+    let groups = result["groups"].as_array().into_iter().flatten();
+    let groups = groups.filter(|group| group["by"] == "phase" || group["by"] == "command");
+    let named = groups.filter_map(|group| Some((group["name"].as_str()?, group)));
+    named
+        .chain([("outage", &result["recovery"])])
+        // The result may be a file from elsewhere, and must not choose a directory.
+        .filter(|(name, _)| name.bytes().all(|byte| byte.is_ascii_alphabetic()))
+        .filter_map(|(name, figures)| {
+            let histogram = decoded(figures["histogram"].as_str()?)?;
+            Some((
+                format!("{}.hgrm", name.to_lowercase()),
+                percentile_distribution(&histogram),
+            ))
+        })
+        .collect()
+}
+
+/// The log of `intervals`, whose times count from `began`, in seconds since 1970.
+pub(crate) fn interval_log(
+    began: f64,
+    partial: Option<String>,
+    intervals: &[Interval],
+) -> Result<Vec<u8>, Error> {
+    let failed =
+        |error: String| Error::kernel("cannot write an interval log")(io::Error::other(error));
+    let duration = |seconds: f64| Duration::from_secs_f64(seconds.clamp(0.0, u32::MAX.into()));
+    let begin = SystemTime::UNIX_EPOCH + duration(began);
+    let (mut text, mut serializer) = (Vec::new(), V2DeflateSerializer::new());
+    let mut head = IntervalLogWriterBuilder::new();
+    head.add_comment("[Histogram log format version 1.3]")
+        .add_comment(
+            "loadgen: login latencies in nanoseconds; maxima of the lines in milliseconds",
+        );
+    if let Some(partial) = partial {
+        head.add_comment(&partial);
+    }
+    let mut log = head
+        .with_start_time(begin)
+        .with_base_time(begin)
+        .with_max_value_divisor(NANOS_PER_MILLI)
+        .begin_log_with(&mut text, &mut serializer)
+        .map_err(|error| failed(error.to_string()))?;
+    for interval in intervals {
+        let histogram = from_bytes(&interval.encoded)?;
+        log.write_histogram(
+            &histogram,
+            duration(interval.at),
+            duration(interval.seconds),
+            None,
+        )
+        .map_err(|error| failed(format!("{error:?}")))?;
+    }
+    Ok(text)
 }
 
 /// The steps of a histogram's distribution, for JSON and pictures.

@@ -2,6 +2,7 @@
 
 pub(crate) mod export;
 mod notes;
+mod recovery;
 mod sessions;
 pub(crate) mod table;
 
@@ -21,6 +22,7 @@ use crate::process::ProcessUse;
 use crate::record::{Interval, Recorder};
 use crate::tally::Retries;
 use crate::workload::Phase;
+pub use recovery::{InService, Recovery};
 pub use sessions::{Exec, Handshakes, Held, Pauses, SessionFigures};
 
 /// From this share of one CPU on, a thread has nothing left to give.
@@ -98,11 +100,11 @@ pub enum Bottleneck {
 /// What the generator itself used.
 #[derive(Clone, Debug, Serialize)]
 pub struct GeneratorUse {
-    /// CPU time of its thread per lookup, with the stub auth server's if that runs in it.
+    /// CPU time of its threads per lookup, with the stub auth server's if that runs in it.
     pub cpu_us_per_lookup: f64,
-    /// The generator's CPU time by wall time.
+    /// The generator's CPU time by wall time; more than 1 with several threads.
     pub cpu_share: f64,
-    /// The time in which it was ready and others had the CPU, by wall time.
+    /// The time in which it was ready and others had the CPU, by wall time; the mean of its threads.
     pub starved_share: f64,
     /// How much later than intended an open loop sent its requests though it could have.
     pub late: Option<Percentiles>,
@@ -113,7 +115,7 @@ pub struct GeneratorUse {
 }
 
 /// A point of a distribution: this share of all was no slower.
-#[derive(Clone, Copy, Debug, Serialize)]
+#[derive(Clone, Copy, Debug, serde::Deserialize, Serialize)]
 pub struct Point {
     /// The share, 0 to 1.
     pub quantile: f64,
@@ -174,6 +176,9 @@ pub struct Report {
     /// Mail sessions after their login.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sessions: Option<SessionFigures>,
+    /// Who was without service, if the plan asks for that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recovery: Option<Recovery>,
     /// What the target's process used.
     pub target: Option<ProcessUse>,
     /// What the generator used.
@@ -215,7 +220,11 @@ impl Report {
         let in_time = measured.map_or(0, |marks| marks.in_time) as f64;
         let silence_seconds = recorder.silence as f64 / 1e9;
         let mut generator = generator_use(plan, recorder, measured);
-        generator.bottleneck = bottleneck(&generator, target.as_ref(), &latency, plan.relaxed);
+        let one_thread = GeneratorUse {
+            cpu_share: generator.cpu_share / f64::from(plan.threads),
+            ..generator.clone()
+        };
+        generator.bottleneck = bottleneck(&one_thread, target.as_ref(), &latency, plan.relaxed);
         let stood_still = silence_seconds * latency.count as f64
             > STILL_SHARE * seconds * generator.held_back as f64;
         if generator.bottleneck == Bottleneck::Plan && stood_still {
@@ -228,7 +237,14 @@ impl Report {
             groups.extend(found.found()?);
         }
         let sessions = sessions(&outcome, &mut groups)?;
-        let good = checker.errors.total() == 0 && users_moved == 0;
+        let recovery = match (&outcome.tally.outages, measured) {
+            (Some(outages), Some(marks)) => outages.figures(marks.begin.time)?,
+            _ => None,
+        };
+        let good = checker.errors.total() == 0
+            && recovery
+                .as_ref()
+                .is_none_or(|recovery| recovery.never_back == 0);
         let good = good && sessions.as_ref().is_none_or(SessionFigures::is_good);
         Ok(Self {
             format: FORMAT,
@@ -255,6 +271,7 @@ impl Report {
             refused_as_planned: checker.refused_as_planned,
             notes: notes::of(plan, &outcome, target.is_some(), sessions.as_ref()),
             sessions,
+            recovery,
             target,
             generator,
             histogram: recorder.latency.clone(),
@@ -312,7 +329,7 @@ fn generator_use(plan: &Plan, recorder: &Recorder, marks: Option<&Measured>) -> 
     GeneratorUse {
         cpu_us_per_lookup: all as f64 / 1000.0 / recorder.measured.max(1) as f64,
         cpu_share: own as f64 / nanos as f64,
-        starved_share: waits as f64 / nanos as f64,
+        starved_share: waits as f64 / nanos as f64 / f64::from(plan.threads),
         late: late.then(|| Percentiles::of(&recorder.late)),
         held_back: recorder.held_back,
         bottleneck: Bottleneck::No,

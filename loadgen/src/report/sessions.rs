@@ -5,7 +5,7 @@ use std::fmt;
 use homing_wire::hgrm::percentile_distribution;
 use serde::Serialize;
 
-use super::table::{grouped, micros};
+use super::table::{grouped, micros, write_percentiles};
 use super::{Point, Report};
 use crate::latency::{Percentiles, decoded};
 use crate::plan::Load;
@@ -24,6 +24,8 @@ pub struct SessionFigures {
     pub seconds: f64,
     /// Commands of the whole run that the server refused. They fail the run.
     pub refused_commands: u64,
+    /// Messages that were fetched whole.
+    pub fetches: u64,
     /// Bytes of the answers to fetching sessions.
     pub fetched_bytes: u64,
     /// The longest time in which a command got no byte, in microseconds.
@@ -137,14 +139,18 @@ impl Report {
         let mut groups = self.groups.iter();
         let good = groups.find(|group| group.by == "outcome" && group.name == "succeeded");
         let good = good.map_or(0, |group| group.latency.count);
-        writeln!(
+        write!(
             f,
-            "storm           {} clients in after {:.2} s, {} not; {} retries",
+            "storm           {} clients in after {:.2} s, {} not",
             grouped(good),
             self.seconds,
             grouped(self.begun.saturating_sub(good)),
-            grouped(self.retries.total())
-        )
+        )?;
+        // With recovery most retries are those of the watch.
+        if self.recovery.is_none() {
+            write!(f, "; {} retries", grouped(self.retries.total()))?;
+        }
+        writeln!(f)
     }
 
     fn write_cost(&self, sessions: &SessionFigures, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -161,16 +167,11 @@ impl Report {
     }
 
     fn write_commands(&self, sessions: &SessionFigures, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut line = |name: &str, latency: &Percentiles| {
-            let [p50, p99, max] = [latency.p50, latency.p99, latency.max].map(micros);
-            let count = grouped(latency.count);
-            writeln!(f, "{name:<15} p50 {p50}, p99 {p99}, max {max} ({count})")
-        };
         for group in self.groups.iter().filter(|group| group.by == "command") {
-            line(&group.name, &group.latency)?;
+            write_percentiles(f, &group.name, &group.latency)?;
         }
         if let Some(pauses) = &sessions.pauses {
-            line("pause", &pauses.latency)?;
+            write_percentiles(f, "pause", &pauses.latency)?;
         }
         if sessions.fetched_bytes > 0 {
             let megabytes = sessions.fetched_bytes as f64 / 1e6;

@@ -19,6 +19,8 @@ pub(crate) const PERCENTILES: [(&str, &str); 5] = [
 ];
 /// A shorter time without an answer is in the latencies for all to see.
 const SILENCE_SHOWN: f64 = 1.0;
+/// A list of more backends, targets or tags shows only its extremes, so that the table fits a screen. JSON has all.
+const MAX_ROWS: usize = 6;
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -28,6 +30,9 @@ impl fmt::Display for Report {
         self.write_load(f)?;
         self.write_latency(f)?;
         self.write_sessions(f)?;
+        if let Some(recovery) = &self.recovery {
+            write!(f, "{recovery}")?;
+        }
         self.write_groups(f)?;
         self.write_use(f)?;
         self.write_checks(f)
@@ -54,28 +59,26 @@ impl Report {
             Load::Ramp { from, to } => format!("open loop, {from} to {to} logins/s"),
             Load::Storm { within } => format!("storm, all users within {within:?}"),
         };
-        let targets: Vec<_> = self
-            .plan
-            .targets
-            .iter()
-            .map(|target| target.kind())
-            .collect();
+        let targets = &self.plan.targets;
+        let mut kinds: Vec<_> = targets.iter().map(|target| target.kind()).collect();
+        kinds.sort_unstable();
+        kinds.dedup();
         writeln!(
             f,
             "targets         {} ({})",
             targets.len(),
-            targets.join(", ")
+            kinds.join(", ")
         )?;
         writeln!(f, "load            {shape}, {pace}")?;
         self.write_users(f)?;
         let (lookups, seconds) = (grouped(self.lookups), self.seconds);
-        write!(f, "lookups         {lookups} in {seconds:.2} s")?;
+        write!(f, "logins          {lookups} in {seconds:.2} s")?;
         if self.lookups < self.begun {
             let share = self.lookups as f64 / self.begun as f64 * 100.0;
             write!(f, ", {share:.1} % of {} were answered", grouped(self.begun))?;
         }
         let rate = self.per_second.round() as u64;
-        writeln!(f, "\nlookups/s       {}", grouped(rate))
+        writeln!(f, "\nlogins/s        {}", grouped(rate))
     }
 
     fn write_users(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -109,6 +112,9 @@ impl Report {
         for ((name, _), value) in PERCENTILES.iter().zip([p50, p90, p99, p999, max]) {
             writeln!(f, "latency {name:<7} {}", micros(value))?;
         }
+        for phase in self.groups.iter().filter(|group| group.by == "phase") {
+            write_percentiles(f, &format!("  {}", phase.name), &phase.latency)?;
+        }
         if self.silence_seconds >= SILENCE_SHOWN {
             let silence = micros(self.silence_seconds * 1e6);
             writeln!(f, "no answer for   {silence}, at the longest")?;
@@ -119,18 +125,20 @@ impl Report {
     /// Latencies by outcome, target, tag and handshake, where there are several.
     fn write_groups(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for by in ["outcome", "target", "tag", "handshake"] {
-            let groups: Vec<_> = self.groups.iter().filter(|group| group.by == by).collect();
+            let mut groups: Vec<_> = self.groups.iter().filter(|group| group.by == by).collect();
             if groups.len() < 2 {
                 continue;
+            }
+            let mut title = format!("by {by}");
+            if groups.len() > MAX_ROWS {
+                title = format!("{title}: slowest of {}", groups.len());
+                groups.sort_by(|one, other| other.latency.p99.total_cmp(&one.latency.p99));
+                groups.truncate(MAX_ROWS);
             }
             writeln!(
                 f,
                 "\n{:<28} {:>10} {:>10} {:>10} {:>10}",
-                format!("by {by}"),
-                "logins",
-                "p50",
-                "p99",
-                "max"
+                title, "logins", "p50", "p99", "max"
             )?;
             for group in groups {
                 let Percentiles {
@@ -160,7 +168,7 @@ impl Report {
             } = target;
             writeln!(
                 f,
-                "target CPU      {cpu_us_per_lookup:.3} µs a lookup, {:.0} % of a CPU ({name}, {})",
+                "target CPU      {cpu_us_per_lookup:.3} µs a login, {:.0} % of a CPU ({name}, {})",
                 cpu_share * 100.0,
                 match pids.as_slice() {
                     [pid] => format!("process {pid}"),
@@ -183,7 +191,8 @@ impl Report {
         let share = cpu_share * 100.0;
         writeln!(
             f,
-            "generator CPU   {cpu_us_per_lookup:.3} µs a lookup, {share:.0} % of a CPU"
+            "generator CPU   {cpu_us_per_lookup:.3} µs a login, {share:.0} % of a CPU, {}",
+            counted(self.plan.threads, "thread")
         )?;
         if let Some(late) = &self.generator.late {
             writeln!(
@@ -239,16 +248,33 @@ impl Report {
         }
     }
 
-    fn write_checks(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if !self.backends.is_empty() {
-            writeln!(f, "\nbackend                           users     lookups")?;
+    fn write_backends(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut backends: Vec<_> = self.backends.iter().collect();
+        let count = backends.len();
+        if count == 0 {
+            return Ok(());
         }
-        for Backend {
-            host,
-            users,
-            lookups,
-        } in &self.backends
+        writeln!(f, "\nbackend                           users      logins")?;
+        if count > MAX_ROWS {
+            backends.sort_by_key(|backend| std::cmp::Reverse(backend.users));
+            backends.drain(MAX_ROWS / 2..count - MAX_ROWS / 2);
+        }
+        for (
+            row,
+            Backend {
+                host,
+                users,
+                lookups,
+            },
+        ) in backends.into_iter().enumerate()
         {
+            if count > MAX_ROWS && row == MAX_ROWS / 2 {
+                writeln!(
+                    f,
+                    "... {} more between these; --json has all",
+                    count - MAX_ROWS
+                )?;
+            }
             writeln!(
                 f,
                 "{host:<28} {:>10} {:>11}",
@@ -256,10 +282,22 @@ impl Report {
                 grouped(*lookups)
             )?;
         }
+        Ok(())
+    }
+
+    fn write_checks(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.write_backends(f)?;
         if !self.plan.expects_host() {
             writeln!(
                 f,
                 "\nwhich backend a user is on was not reported and is NOT CHECKED"
+            )?;
+        } else if self.plan.session.recovery.is_some() {
+            writeln!(
+                f,
+                "\nchanged their backend: {} of {} users",
+                grouped(self.users_moved),
+                grouped(self.users)
             )?;
         } else {
             let (all, stayed) = (grouped(self.users), grouped(self.users - self.users_moved));
@@ -299,6 +337,17 @@ impl Report {
             .into_iter()
             .try_for_each(|note| writeln!(f, "NOTE {note}"))
     }
+}
+
+/// One line of the table for a histogram.
+pub(crate) fn write_percentiles(
+    f: &mut fmt::Formatter<'_>,
+    name: &str,
+    latency: &Percentiles,
+) -> fmt::Result {
+    let [p50, p99, max] = [latency.p50, latency.p99, latency.max].map(micros);
+    let count = grouped(latency.count);
+    writeln!(f, "{name:<15} p50 {p50}, p99 {p99}, max {max} ({count})")
 }
 
 /// 1234567 as 1,234,567.

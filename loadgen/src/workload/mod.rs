@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::plan::{Load, Plan, Popularity, Retry, Users};
 use crate::rng::Rng;
+use crate::team::Share;
 use crate::zipf::Zipf;
 
 /// The parts of a run, in their order.
@@ -35,6 +36,8 @@ pub(crate) struct Login {
     pub(crate) tried: u8,
     /// The login uses a wrong password.
     pub(crate) wrong: bool,
+    /// The client has lost its session, and has been without service since `start`. It tries until the run ends.
+    pub(crate) is_reconnect: bool,
 }
 
 /// When logins come that do not follow a reply.
@@ -56,7 +59,13 @@ pub(crate) struct Workload {
     new_share: f64,
     wrong_share: f64,
     retry: Retry,
+    share: Share,
+    /// Chooses the users. Its sequence is the same in all threads.
     rng: Rng,
+    /// What `rng` is when the measured part begins, however many logins the warm-up has had.
+    measured_rng: Rng,
+    /// Varies the waits before retries, whose number differs from run to run.
+    jitter: Rng,
     /// Next user of the preload, of the storm, or next new user.
     next_user: u32,
     /// New users handed out.
@@ -100,7 +109,10 @@ impl Workload {
             new_share: plan.new_share,
             wrong_share: plan.wrong_share,
             retry: plan.retry,
-            rng,
+            share: Share::WHOLE,
+            rng: Rng::new(!plan.seed),
+            measured_rng: rng,
+            jitter: Rng::new(plan.seed),
             next_user,
             begun: 0,
             arrivals_from: 0,
@@ -110,10 +122,27 @@ impl Workload {
         }
     }
 
-    /// Begins a phase with this many logins at most.
+    /// Leaves the other logins of the schedule to other threads.
+    pub(crate) fn only(mut self, share: Share) -> Self {
+        self.share = share;
+        self.jitter = Rng::new(self.jitter.next() ^ u64::from(share.index));
+        if let Pace::Storm(moments) = &mut self.pace {
+            let own = moments
+                .iter()
+                .skip(share.index as usize)
+                .step_by(share.threads as usize);
+            *moments = own.copied().collect();
+        }
+        self
+    }
+
+    /// Begins a phase with this many logins at most, in all threads together.
     pub(crate) fn enter(&mut self, phase: Phase, now: u64, budget: u64) {
         self.phase = phase;
-        self.budget = budget;
+        self.budget = self.share.of(budget);
+        if phase == Phase::Measure {
+            self.rng = self.measured_rng.clone();
+        }
         self.arrivals_from = now;
         self.arrivals = 0;
         if let (Phase::Preload | Phase::Measure, Users::Known { count, .. }) = (phase, self.users) {
@@ -137,7 +166,7 @@ impl Workload {
             // Every arrival that belongs to the time is awaited, however late its reply.
             Pace::Rate(rate) => Some((time * rate).max(1.0) as u64),
             Pace::Ramp(from, to, _) => Some((time * (from + to) / 2.0).max(1.0) as u64),
-            Pace::Storm(moments) => Some(moments.len() as u64),
+            Pace::Storm(_) => self.users.known().map(u64::from),
         }
     }
 
@@ -172,7 +201,8 @@ impl Workload {
         if !self.paced() || self.budget == 0 {
             return None;
         }
-        let number = self.arrivals as f64;
+        let number =
+            (self.arrivals * u64::from(self.share.threads) + u64::from(self.share.index)) as f64;
         let after = match &self.pace {
             Pace::Closed => return None,
             Pace::Rate(rate) => (number * 1e9 / rate) as u64,
@@ -216,23 +246,52 @@ impl Workload {
         };
         self.budget -= 1;
         self.arrivals += 1;
+        self.skip(self.share.index);
+        let login = self.draw(start);
+        self.skip(self.share.threads - 1 - self.share.index);
+        Some(login)
+    }
+
+    /// Draws the logins of other threads, so that the schedule does not depend on the number of threads.
+    fn skip(&mut self, logins: u32) {
+        let begun = self.begun;
+        for _ in 0..logins {
+            self.draw(0);
+        }
+        self.begun = begun;
+    }
+
+    fn draw(&mut self, start: u64) -> Login {
         let wrong = self.phase != Phase::Preload
             && self.wrong_share > 0.0
             && self.rng.share() < self.wrong_share;
-        Some(Login {
+        Login {
             user: self.user(),
             start,
             tried: 0,
             wrong,
-        })
+            is_reconnect: false,
+        }
+    }
+
+    /// A user who has been without service `since` logs in again at the time `due`.
+    pub(crate) fn reconnect(&mut self, user: u32, since: u64, due: u64) {
+        let login = Login {
+            user,
+            start: since,
+            tried: 0,
+            wrong: false,
+            is_reconnect: true,
+        };
+        self.again.push(Reverse((due, login)));
     }
 
     /// Puts a failed login back: it comes again after a while.
     pub(crate) fn try_again(&mut self, mut login: Login, now: u64) {
         let doubled = self.retry.first.saturating_mul(1 << login.tried.min(30));
         let wait = nanos(doubled.min(self.retry.longest)) as f64;
-        let due = now + (wait * (0.5 + self.rng.share())) as u64;
-        login.tried += 1;
+        let due = now + (wait * (0.5 + self.jitter.share())) as u64;
+        login.tried = login.tried.saturating_add(1);
         self.again.push(Reverse((due, login)));
     }
 

@@ -58,7 +58,8 @@ fn a_stall_within_a_message_is_a_pause_and_no_loss() {
         assert_eq!((sessions.most, sessions.lost), (6, 0), "{report}");
         assert_eq!(server.seen.goodbyes.load(SeqCst), 6);
         let group = |name| report.groups.iter().find(|it| it.name == name).unwrap();
-        let fetches = group("fetch").latency.count;
+        let fetches = sessions.fetches;
+        assert!(group("fetch").latency.count > fetches, "{report}");
         assert_eq!(sessions.fetched_bytes / MESSAGE_BYTES as u64, fetches);
         assert!(group("NOOP").latency.count > 0, "{report}");
         // The generator may read the first half late.

@@ -2,12 +2,15 @@
 //! would compile the generator and Homing's command line a second time.
 
 #[expect(dead_code, reason = "main.rs uses the rest")]
+mod mocks;
+#[expect(dead_code, reason = "main.rs uses the rest")]
 mod scripted;
 
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use mocks::{Mocks, fault, group};
 use scripted::{Answer, director, right, run_with_standstill};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_loadgen");
@@ -90,6 +93,55 @@ fn histograms_are_read_by_another_implementation() {
 }
 
 #[test]
+fn merged_logs_phases_and_outages_are_read_by_another_implementation() {
+    let mocks = Mocks::start(
+        "imaps",
+        1,
+        "--tls-delay 0.01 --greeting-delay 0.02 --login-delay 0.03",
+    );
+    let run = "run --target imaps:$NET.1:$PORT --tls-any --threads 2 --connections 50 --storm 0.3 --interval 0.1";
+    mocks.loadgen(0, &format!("{run} --users 50 --json a.json"));
+    mocks.loadgen(
+        1,
+        &format!(
+            "{run} --watch 0.2 --recovery --exec '{}; sleep 0.5' --json b.json",
+            fault("kill")
+        ),
+    );
+    mocks.loadgen(
+        1,
+        "merge a.json b.json --json sum.json --hlog sum.hlog --hgrm sum.hgrm --hgrm-dir .",
+    );
+    let sum = mocks.json("sum.json");
+    let check = |name: &str, figures: &serde_json::Value, count: u64| {
+        let read = read_back(
+            &mocks.path(&format!("{name}.hlog")),
+            &mocks.path(&format!("{name}.hgrm")),
+        );
+        assert_eq!(read["count"], count, "{name}");
+        for (index, percentile) in ["p50", "p90", "p99", "p999"].iter().enumerate() {
+            assert_eq!(
+                read["percentiles"][index], figures["latency"][percentile],
+                "{name}"
+            );
+        }
+    };
+    check("sum", &sum, 100);
+    let check_json = |name: &str, figures: &serde_json::Value, count| {
+        let line = format!(
+            "0.000,1.000,0.000,{}\n",
+            figures["histogram"].as_str().unwrap()
+        );
+        std::fs::write(mocks.path(&format!("{name}.hlog")), line).unwrap();
+        check(name, figures, count);
+    };
+    for phase in ["connect", "TLS", "greeting", "login"] {
+        check_json(&phase.to_lowercase(), group(&sum, phase), 100);
+    }
+    check_json("outage", &sum["recovery"], 50);
+}
+
+#[test]
 fn a_run_is_shown_on_a_terminal_and_not_in_a_file() {
     let directory = tempfile::tempdir().unwrap();
     // Slow enough for a bar.
@@ -117,7 +169,7 @@ fn a_run_is_shown_on_a_terminal_and_not_in_a_file() {
         .expect("script of bsdutils");
     let text = String::from_utf8_lossy(&terminal.stdout);
     assert!(terminal.status.success(), "{text}");
-    for part in ["measuring [", " replies, 0 errors", "lookups/s"] {
+    for part in ["measuring [", " replies, 0 errors", "logins/s"] {
         assert!(text.contains(part), "no {part:?} in {text}");
     }
 }

@@ -9,8 +9,13 @@ mod files;
 mod held;
 mod mail;
 mod mailserver;
+mod mock_backends;
+mod mocks;
 mod open_loop;
 mod real_auth;
+/// Without the feature there is no --picture.
+#[cfg(feature = "pictures")]
+mod recovery;
 /// Without the feature there is less.
 #[cfg(feature = "pictures")]
 mod released;
@@ -21,6 +26,7 @@ mod scripted;
 #[cfg(feature = "pictures")]
 mod several;
 mod standstill;
+mod threads;
 mod with_stub;
 mod wrong_replies;
 

@@ -140,7 +140,7 @@ fn results_are_judged_compared_and_added_up() {
     says(
         &loadgen(here, &merge),
         0,
-        &["generators      2", "lookups         400 in"],
+        &["generators      2", "logins          400 in"],
     );
     let all: serde_json::Value =
         serde_json::from_slice(&fs::read(here.join("all.json")).unwrap()).unwrap();

@@ -60,6 +60,8 @@ impl Plan {
         self.check_commands()?;
         self.check_watch()?;
         self.check_stub()?;
+        self.check_threads()?;
+        self.check_recovery()?;
         if self.lifetime == Connections::PerLogin && self.in_flight != 1 {
             return wrong(
                 "--in-flight",
@@ -69,6 +71,51 @@ impl Plan {
                 ),
                 "with one connection per login it is 1; --connections says how many at a time",
             );
+        }
+        Ok(())
+    }
+
+    fn check_threads(&self) -> Result<(), Error> {
+        if !(1..=self.connections).contains(&self.threads) {
+            let problem = format!(
+                "{} for {}",
+                counted(self.threads, "thread"),
+                counted(self.connections, "connection")
+            );
+            return wrong(
+                "--threads",
+                problem,
+                "at least one, and at most --connections",
+            );
+        }
+        let stub = self.stub_auth.as_ref();
+        if self.threads > 1 && stub.is_some_and(|stub| stub.listens() && stub.fail_share > 0.0) {
+            let problem =
+                "only the stub auth server's own thread knows which refusals are right".to_owned();
+            return wrong(
+                "--fail-share",
+                problem,
+                "one thread, or an authreply target",
+            );
+        }
+        Ok(())
+    }
+
+    fn check_recovery(&self) -> Result<(), Error> {
+        let Some(slow_after) = self.session.recovery else {
+            return Ok(());
+        };
+        if !self.is_mail()
+            || !self.session.hold.is_zero()
+            || self.users.known().is_none()
+            || self.new_share > 0.0
+        {
+            let problem = "it measures the mail sessions or logins of known users".to_owned();
+            let right = "a mail target with --watch or --rate, without --hold and new users";
+            return wrong("--recovery", problem, right);
+        }
+        if slow_after.is_zero() {
+            return wrong("--slow-after", "no time at all".to_owned(), "more than 0");
         }
         Ok(())
     }
@@ -208,7 +255,8 @@ impl Plan {
             );
         }
         let retry = &self.retry;
-        if retry.times > 0 && (retry.first.is_zero() || retry.longest < retry.first) {
+        let tries_again = retry.times > 0 || self.session.recovery.is_some();
+        if tries_again && (retry.first.is_zero() || retry.longest < retry.first) {
             return wrong(
                 "--backoff",
                 format!("from {:?} to {:?}", retry.first, retry.longest),
