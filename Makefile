@@ -6,7 +6,7 @@ CARGO ?= cargo
 PACKAGE_CARGO = CARGO="$(CARGO)" python3 dist/cargo.py
 # Cargo's profile for packages, and for the tests of the optimised program. CI takes `release`, which is built sooner.
 export HOMING_PROFILE ?= dist
-PACKAGE_BUILD = $(PACKAGE_CARGO) build --profile $(HOMING_PROFILE) --locked --bin homing
+PACKAGE_BUILD = $(PACKAGE_CARGO) build --profile $(HOMING_PROFILE) --locked -p homing -p loadgen --bin homing --bin loadgen
 # What the benches of the mail proxy measure, and their load.
 DIST_BUILD = $(PACKAGE_CARGO) build --profile dist --locked
 LOAD_BUILD = $(CARGO) build --release -p loadgen --bin loadgen --example mail_proxies
@@ -59,7 +59,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all help demo unit test test-interop test-driver test-optimised lint doc lint-scripts deny test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos old-program test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-certificates bench-sessions bench-scale bench-long-link bench-migration soak pictures screenshots site pgo deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check
+.PHONY: all help demo unit test test-interop test-driver test-optimised lint doc lint-scripts deny test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos old-program test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-loadgen bench-certificates bench-sessions bench-scale bench-long-link bench-migration soak pictures screenshots site pgo deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check
 
 ## Every day
 
@@ -279,6 +279,11 @@ bench-storm: ## storms of logins and of handshakes: a minute
 	$(DIST_BUILD) --bin homing
 	$(LOAD_BUILD)
 	python3 benches/storms.py $(if $(BESIDE),--beside "$(BESIDE)")
+
+# It fails if two threads take over 10 % more. With another program: make bench-loadgen LOADGEN=PROGRAM
+bench-loadgen: ## the generator's own CPU time for a login, with one thread and with two: a minute
+	$(if $(LOADGEN),,$(LOAD_BUILD))
+	python3 benches/loadgen_threads.py --rounds $(ROUNDS) $(if $(LOADGEN),--loadgen "$(LOADGEN)")
 
 # A part: make bench-certificates ONLY=homing,rsa,10000. Any build: HOMING=PROGRAM, with RECORD=1 for results.md
 bench-certificates: ## 10,000 and 100,000 certificates, beside nginx and Dovecot: ten minutes, 12 GB

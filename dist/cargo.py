@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""dist/cargo.py ARGUMENT...: `cargo auditable`, with the directories of this machine kept out of the program.
+"""dist/cargo.py COMMAND ARGUMENT...: `cargo auditable`, with the directories of this machine kept out of the program.
 
 Panics and assertions name their source file. For a dependency that is a path in CARGO_HOME, with the host of the
 registry or its mirror. Here it begins with /crates, so the same source and compilers give the same bytes anywhere.
@@ -8,6 +8,8 @@ cargo-auditable puts the list of crates into the program. If it is not in PATH, 
 
 With `--profile dist` the compiler optimises by the profile in dist/pgo, which `make pgo` records. It fits one compiler,
 platform and Cargo.lock, as `dist/cargo.py --pgo-inputs` prints them. Any other build goes without it, and says so.
+
+Every build gets the feature `packaged` of the package homing, so it has the same crates with and without loadgen.
 
 CARGO names cargo. RUSTFLAGS and CFLAGS are kept; `rustflags` in cargo's configuration is not.
 """
@@ -28,6 +30,7 @@ CARGO = shlex.split(os.environ.get("CARGO", "cargo"))
 AUDITABLE = "cargo-auditable"
 AUDITABLE_VERSION = "0.7.7"
 PGO = ROOT / "dist/pgo"
+FEATURES = "--features=packaged"
 
 
 def output(*command: str) -> str:
@@ -120,7 +123,7 @@ def main() -> None:
     # program. So `env` stands between them, and replaces that path with the bare name.
     os.environ["CARGO"] = "env"
     between = ["-u", "CARGO", f"RUSTC_WORKSPACE_WRAPPER={AUDITABLE}"]
-    os.execvp(AUDITABLE, [AUDITABLE, "auditable", *between, *CARGO, *sys.argv[1:]])
+    os.execvp(AUDITABLE, [AUDITABLE, "auditable", *between, *CARGO, *sys.argv[1:2], FEATURES, *sys.argv[2:]])
 
 
 if __name__ == "__main__":

@@ -4,6 +4,7 @@
 # Needs Python, and debhelper or rpm.
 #
 #   HOMING              the program; without it that of cargo's profile HOMING_PROFILE, or target/dist/homing
+#   LOADGEN             the load generator; without it the file loadgen beside the program
 #   DEB_HOST_ARCH       with CARGO_BUILD_TARGET, as dist/for-arm64.sh sets them: a deb for that architecture
 #   SOURCE_DATE_EPOCH   the time of the package and its files; that of dist/debian/changelog without it
 set -eu
@@ -13,6 +14,7 @@ cd "$(dirname "$0")/.."
 kind=${1:-}
 out=${2:-target/packages}
 homing=${HOMING:-target/${CARGO_BUILD_TARGET:+$CARGO_BUILD_TARGET/}${HOMING_PROFILE:-dist}/homing}
+loadgen=${LOADGEN:-$(dirname "$homing")/loadgen}
 architecture=${DEB_HOST_ARCH:-}
 work=target/package-$kind
 
@@ -31,17 +33,21 @@ run_homing() {
 }
 
 [ "$kind" = deb ] || [ -z "$architecture" ] || fail "only a deb can be built for another architecture"
-[ -x "$homing" ] || fail "no program in $homing: run make $kind"
-grep -qF .dep-v0 "$homing" ||
-    echo "dist/package.sh: warning: $homing has no list of its crates: build it with dist/cargo.py" >&2
+for program in "$homing" "$loadgen"; do
+    [ -x "$program" ] || fail "no program in $program: run make $kind"
+    grep -qF .dep-v0 "$program" ||
+        echo "dist/package.sh: warning: $program has no list of its crates: build it with dist/cargo.py" >&2
+done
 version=$(run_homing --version | cut -d' ' -f2)
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(date -d "$(sed -n '/^ -- /{s/.*>  //p;q}' dist/debian/changelog)" +%s)}
 export SOURCE_DATE_EPOCH
 
 # What both kinds hold, in one place.
 rm -rf "$work"
-mkdir -p "$work/completions" "$out"
+mkdir -p "$work/completions" "$work/loadgen" "$out"
 cp "$homing" "$work/homing"
+cp "$loadgen" "$work/homing-loadgen"
+cp loadgen/README.md loadgen/sample.svg "$work/loadgen"
 cp -r README.md SECURITY.md CHANGELOG.md tuning.md LICENSE-MIT LICENSE-APACHE docs dist/*.toml \
     dist/homing.service dist/homing.sysusers dist/homing-upgrade dist/homing-upgrade.8 dist/dovecot dist/prometheus \
     dist/grafana dist/fail2ban "$work"
@@ -50,6 +56,7 @@ python3 dist/manual.py "$work/html"
 # The modes of a checkout depend on a umask.
 chmod -R u=rwX,go=rX "$work"
 run_homing man "$work/man"
+${HOMING_EMULATOR:+"$HOMING_EMULATOR"} "$loadgen" man "$work/man"
 run_homing completions bash > "$work/completions/homing"
 run_homing completions zsh > "$work/completions/_homing"
 run_homing completions fish > "$work/completions/homing.fish"

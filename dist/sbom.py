@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""dist/sbom.py: prints the crates of the program as an SBOM in CycloneDX 1.5.
+"""dist/sbom.py: prints the crates of homing and homing-loadgen as an SBOM in CycloneDX 1.5.
 
 SOURCE_DATE_EPOCH is the time in the SBOM; without it there is none.
 """
@@ -13,7 +13,7 @@ import time
 import urllib.parse
 import uuid
 
-from cargo import CARGO, ROOT, compiler, metadata, output
+from cargo import CARGO, FEATURES, ROOT, compiler, metadata, output
 
 CRATES_IO = "registry+https://github.com/rust-lang/crates.io-index"
 # Name and version.
@@ -42,7 +42,7 @@ def tree(edges: str) -> dict[Id, set[Id]]:
     options = ["--locked", "--package=homing", f"--edges={edges}", "--prefix=depth", "--format= {p}", "--color=never"]
     needs: dict[Id, set[Id]] = {}
     above: list[Id] = []
-    for line in output(*CARGO, "tree", *options).splitlines():
+    for line in output(*CARGO, "tree", FEATURES, *options).splitlines():
         depth, name, version = line.split()[:3]
         crate = name, version.removeprefix("v")
         needs.setdefault(crate, set())

@@ -24,9 +24,12 @@ needs. Several proxies form a ring, with health checks, failover and drains.
 It also works as the director behind the login processes of Dovecot 2.4 and
 2.3, and can join the director ring of Dovecot 2.3 for a migration.
 
+homing-loadgen measures the capacity and the recovery of a mail proxy.
+
 %install
 cd %{homing_files}
 install -D -m 0755 homing %{buildroot}/usr/bin/homing
+install -D -m 0755 homing-loadgen %{buildroot}/usr/bin/homing-loadgen
 install -D -m 0755 homing-upgrade %{buildroot}/usr/sbin/homing-upgrade
 install -d %{buildroot}/etc/homing
 install -D -m 0644 homing.service %{buildroot}%{_unitdir}/homing.service
@@ -47,12 +50,13 @@ for dir in filter.d action.d jail.d; do
 done
 docs=%{buildroot}/usr/share/doc/homing
 mkdir -p "$docs"
-cp -r README.md SECURITY.md CHANGELOG.md tuning.md LICENSE-MIT LICENSE-APACHE docs html "$docs"
+cp -r README.md SECURITY.md CHANGELOG.md tuning.md LICENSE-MIT LICENSE-APACHE docs html loadgen "$docs"
 mkdir "$docs/examples"
 ln -s ../../../homing/dovecot-2.3.conf ../../../homing/dovecot-2.4.conf "$docs/examples"
 
 %files
 /usr/bin/homing
+/usr/bin/homing-loadgen
 /usr/sbin/homing-upgrade
 %dir /etc/homing
 # Only a first installation makes it. rpm would replace an unchanged one at an upgrade, even with noreplace.

@@ -38,11 +38,14 @@ export HOMING_1_0_0
 sh tests/setup.sh
 # One at a time: a program that one test copies cannot start while another test forks.
 HOMING_RELEASED=$(realpath "$programs/homing") $cargo test --workspace --test beside -- --test-threads 1
+# Cargo builds loadgen only with a test of its own package.
+$cargo test --workspace --test generator --no-run
 
 # These packages are for nobody: small programs, packed quickly.
 export DPKG_DEB_COMPRESSOR_TYPE=gzip DPKG_DEB_COMPRESSOR_LEVEL=1
 strip -o "$place/homing" "$programs/homing"
 strip -o "$place/homing-today" target/debug/homing
+strip -o "$place/loadgen" target/debug/loadgen
 before=$(HOMING=$place/homing sh "$place/source/dist/package.sh" deb "$place/packages")
 today=$(HOMING=$place/homing-today sh dist/package.sh deb "$place/packages-today")
 case $name in 0.1.0 | 03245d18) export HOMING_RELEASED_ENDS_SESSIONS=1 ;; esac

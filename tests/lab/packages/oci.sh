@@ -141,6 +141,7 @@ fi
 made=$(images from --pull=never homing)
 root=$(images mount "$made")
 "$cache/cyclonedx/bin/python" tests/lab/packages/sbom.py "$root"
+chroot "$root" homing-loadgen --version >> "$work/log" || fail "the load generator does not run"
 mkdir -p "$root/var/lib/homing"
 settings=$(images inspect --type image --format \
     '{{range .OCIv1.Config.Env}}{{.}} {{end}}{{range .OCIv1.Config.Entrypoint}}{{.}} {{end}}' homing)

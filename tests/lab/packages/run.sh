@@ -3,7 +3,7 @@
 # beside a real Dovecot, used, upgraded, removed and purged. Beside these, the pages of docs/start on a whole site.
 # Needs root and debootstrap.
 #
-#   tests/lab/packages/run.sh PACKAGE.deb [bookworm|trixie|start]
+#   tests/lab/packages/run.sh PACKAGE.deb [bookworm|trixie|start|tuning]
 #
 #   HOMING_RELEASED   an older package: upgraded from under load, with sockets elsewhere than the package has them
 #   HOMING_RELEASED_ENDS_SESSIONS   not empty: that package cannot hand its sessions over
@@ -24,7 +24,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 PATIENCE=90
 
 package=$(realpath "$1")
-releases=${2:-bookworm trixie start}
+releases=${2:-bookworm trixie start tuning}
 
 say() {
     echo "tests/lab/packages: $*" >&2
@@ -615,6 +615,8 @@ steps() {
 . "$here/site.sh"
 # shellcheck source=tests/lab/packages/start.sh
 . "$here/start.sh"
+# shellcheck source=tests/lab/packages/tuning.sh
+. "$here/tuning.sh"
 
 # The installed demo needs neither root nor the source.
 run_demo() {
@@ -678,7 +680,11 @@ mount -t cgroup2 cgroup2 "$scratch/cgroup"
 groups=$(mktemp -d "$scratch/cgroup/homing-test.XXXXXX")
 
 for release in $releases; do
-    if [ "$release" = start ]; then test_start; else test_release "$release"; fi &
+    case $release in
+    start) test_start ;;
+    tuning) test_tuning ;;
+    *) test_release "$release" ;;
+    esac &
     running="$running $!"
 done
 tests=$running

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""sbom.py DIRECTORY|PACKAGE.deb: the SBOM and the program of an unpacked package or image, as a scanner sees them.
+"""sbom.py DIRECTORY|PACKAGE.deb: the SBOM and the programs of an unpacked package or image, as a scanner sees them.
 
 Run it with the Python that tests/setup.sh makes in /var/cache/homing/cyclonedx.
 """
@@ -56,7 +56,8 @@ def check_linked(sbom, code):
     expect(any(name.startswith("rustls-") for name in seen), "the program names no file of rustls below /crates")
     expect(seen <= linked, f"linked, but not so in the SBOM: {sorted(seen - linked)}")
     scopes = {each["name"]: each["scope"] for each in sbom["components"]}
-    known = {"homing-proxy": "required", "cc": "excluded", "serde_derive": "excluded", "proptest": None}
+    known = {"homing-proxy": "required", "plotters": "required", "cc": "excluded", "serde_derive": "excluded",
+             "proptest": None}
     for name, scope in known.items():
         expect(scopes.get(name) == scope, f"the scope of {name} is {scopes.get(name)}, not {scope}")
 
@@ -75,6 +76,9 @@ def check(root):
     program = root / "usr/bin/homing"
     text = (root / "usr/share/homing/homing.cdx.json").read_text()
     sbom, packages, code = json.loads(text), list_in(program), program.read_bytes()
+    generator = root / "usr/bin/homing-loadgen"
+    packages += [{**each, "root": False} for each in list_in(generator) if each.get("kind") != "build"]
+    code += generator.read_bytes()
     fault = JsonStrictValidator(SchemaVersion.from_version(sbom["specVersion"])).validate_str(text)
     expect(fault is None, f"the SBOM is not valid CycloneDX: {fault}")
     lists = text + json.dumps(packages)
@@ -85,7 +89,7 @@ def check(root):
     check_agreement(sbom, packages)
     check_linked(sbom, code)
     check_origins(sbom)
-    print(f"tests/lab/packages/sbom.py: ok, {len(packages)} crates")
+    print(f"tests/lab/packages/sbom.py: ok, {len(sbom['components'])} crates")
 
 
 def main():

@@ -261,7 +261,11 @@ fn commands_of_the_pages_work_with_dovecot_2_4() {
 }
 
 fn is_of_the_load_generator(shown: &Shown) -> bool {
-    shown.place.starts_with("loadgen/") || shown.text.starts_with("loadgen ")
+    shown.place.starts_with("loadgen/")
+        || shown
+            .text
+            .trim_start_matches("homing-")
+            .starts_with("loadgen ")
 }
 
 /// The commands of all pages but those of the load generator.
@@ -307,7 +311,7 @@ fn all_work(shown: &[Shown]) {
 }
 
 /// What a tier's numbers and sockets are on this machine.
-const SMALLER: [(&str, &str); 20] = [
+const SMALLER: [(&str, &str); 24] = [
     ("for i in 1 2 3 4 5", "for i in 1 2"),
     ("loadgen search", "loadgen search --time-limit 2"),
     ("--rate 20000", "--rate 500 --users 100 --seconds 1"),
@@ -317,6 +321,17 @@ const SMALLER: [(&str, &str); 20] = [
     ("--chatty 300", "--chatty 3"),
     // The package's script needs systemd.
     ("--exec homing-upgrade", "--exec true"),
+    (
+        "ssh mail1 systemctl kill dovecot",
+        "homing user kick ann; sleep 2",
+    ),
+    ("--storm 10 --watch 120", "--storm 0 --watch 0.3"),
+    ("--threads 4", "--threads 2"),
+    // They stay for the next commands, and end with this machine.
+    (
+        "--control mocks.sock",
+        "--control mocks.sock > mocks.log 2>&1 & until grep -qs ready mocks.log; do sleep 0.1; done",
+    ),
     (
         "--seconds 0.5 --pid $(pidof homing) --seconds 30",
         "--seconds 0.5 --pid $(pidof homing)",

@@ -25,13 +25,14 @@ pub struct Shown {
 }
 
 /// Programs that pages name, whether this machine has them or not.
-const PROGRAMS: [&str; 15] = [
+const PROGRAMS: [&str; 16] = [
     "podman",
     "chronyc",
     "top",
     "sysctl",
     "homing",
     "doveadm",
+    "homing-loadgen",
     "loadgen",
     "systemctl",
     "journalctl",

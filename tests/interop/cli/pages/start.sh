@@ -22,6 +22,7 @@ mkdir -p /etc/homing /run/here/target/release
 [ "$root" = / ] || sh "$conf/other-root.sh" "$root"
 version=$(dovecot --version | cut -d. -f1,2)
 ln -s "$programs/homing" /run/here/target/release/
+ln -sf "$programs/loadgen" /usr/bin/homing-loadgen
 export HOME=/root
 ip link set lo up
 ip route add local 10.0.0.0/8 dev lo
