@@ -23,13 +23,19 @@ def intervals(path):
         yield histogram
 
 
-def at_rank(histogram, rank):
-    """The value at a rank from 1, and how many are no greater."""
+def steps_of(histogram):
+    """Each value, and how many are no greater."""
     count = 0
     for item in histogram.get_recorded_iterator():
         count += item.count_at_value_iterated_to
+        yield histogram.get_highest_equivalent_value(item.value_iterated_to), count
+
+
+def at_rank(steps, rank):
+    """The step at a rank from 1."""
+    for value, count in steps:
         if count >= rank:
-            return histogram.get_highest_equivalent_value(item.value_iterated_to), count
+            return value, count
     sys.exit(f"there is no rank {rank}")
 
 
@@ -47,10 +53,11 @@ def main(log, distribution):
     with open(distribution, encoding="utf-8") as file:
         rows = [line.split() for line in file if line.strip() and not line.startswith("#")]
     total = whole.get_total_count()
+    steps = list(steps_of(whole))
     for value, quantile, count, *_ in rows[1:]:
         # Percentiles are written with twelve digits.
         rank = max(math.ceil(float(quantile) * total - 1e-6), 1)
-        right = at_rank(whole, rank)
+        right = at_rank(steps, rank)
         if (value, int(count)) != (f"{right[0] / MICROS:.3f}", right[1]):
             sys.exit(f"at {quantile}: {value} and {count} in the distribution, {right} in the log")
     print(json.dumps({
