@@ -281,7 +281,7 @@ bench-storm: ## storms of logins and of handshakes: a minute
 	python3 benches/storms.py $(if $(BESIDE),--beside "$(BESIDE)")
 
 # It fails if two threads take over 10 % more. With another program: make bench-loadgen LOADGEN=PROGRAM
-bench-loadgen: ## the generator's own CPU time for a login, with one thread and with two: a minute
+bench-loadgen: ## the generator's own CPU time for a login, with one thread and with two: three minutes
 	$(if $(LOADGEN),,$(LOAD_BUILD))
 	python3 benches/loadgen_threads.py --rounds $(ROUNDS) $(if $(LOADGEN),--loadgen "$(LOADGEN)")
 

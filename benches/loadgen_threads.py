@@ -15,13 +15,15 @@ import tempfile
 import proxy_rig
 
 MAX_RATIO = 1.1
+# One interval. Each thread encodes a histogram for each interval, however few logins a slow machine has in it.
+SECONDS = 3
 
 
 def microseconds(loadgen: pathlib.Path, target: str, threads: int) -> float:
     with tempfile.NamedTemporaryFile() as result:
         subprocess.run([loadgen, "run", f"--target={target}", f"--threads={threads}", "--connections=256", "--tls-any",
-                        "--backend-mark=backend=", "--warm-up=0.1", "--seconds=1", f"--json={result.name}"],
-                       check=True, capture_output=True)
+                        "--backend-mark=backend=", "--warm-up=0.1", f"--seconds={SECONDS}", f"--interval={SECONDS}",
+                        f"--json={result.name}"], check=True, capture_output=True)
         return float(json.load(result)["generator"]["cpu_us_per_lookup"])
 
 
