@@ -26,11 +26,13 @@ impl Health {
         let (role, obstacle) = self.elect(view, self.now);
         self.obstacle = obstacle;
         let before = std::mem::take(&mut self.decisions);
+        // Within a turn only a new mark changes them.
+        let mut capacities = self.capacities(view);
         for id in self.backends_by_onset() {
             let Some(backend) = view.backends.get(&id) else {
                 continue;
             };
-            let mut observed = self.observe(id, backend, view);
+            let mut observed = self.observe(id, backend, role, &capacities, view);
             let action = match role {
                 Role::Leader => observed.next_action(),
                 Role::Caretaker => observed.next_cleanup(),
@@ -38,7 +40,8 @@ impl Health {
             };
             self.carry_out(action, &observed);
             if self.marks.get(id) != observed.mark {
-                observed = self.observe(id, backend, view);
+                capacities = self.capacities(view);
+                observed = self.observe(id, backend, role, &capacities, view);
             }
             let decision = self.explain(&observed);
             if decision.is_news_after(before.get(&id)) {

@@ -44,12 +44,18 @@ pub(super) fn of_tag(tag: &[u8]) -> String {
 impl Health {
     /// The capacity of a backend's tag, if too few would be left without the backend. One that is missing from DNS stays
     /// only as the last.
-    pub(super) fn floor(&self, id: BackendId, backend: &Backend, view: &View) -> Option<Capacity> {
+    pub(super) fn floor(
+        &self,
+        id: BackendId,
+        backend: &Backend,
+        capacities: &Capacities<'_>,
+        view: &View,
+    ) -> Option<Capacity> {
         if !PairRole::serves(backend.role) || self.agrees_on_failover(&backend.tag, view, self.now)
         {
             return None;
         }
-        let capacity = *self.capacities(view).get(&*backend.tag)?;
+        let capacity = *capacities.get(&*backend.tag)?;
         if backend.is_missing_from_dns {
             return (capacity.serving == 0).then_some(Capacity {
                 serving: 1,

@@ -1,6 +1,6 @@
 //! When the users of a backend that is down leave it.
 
-use super::floor::takes_users;
+use super::floor::{Capacities, takes_users};
 use super::{Backend, Health, Kind, Probe, Step, Verdict, View, Watch};
 use crate::Mono;
 use crate::ring::Request;
@@ -44,7 +44,13 @@ impl Health {
 
     /// Whether a backend that is down has users, and another one works. They wait for backends that are about to go
     /// down too, so that nobody is moved twice.
-    pub(super) fn is_flush_due(&self, id: BackendId, backend: &Backend, view: &View) -> bool {
+    pub(super) fn is_flush_due(
+        &self,
+        id: BackendId,
+        backend: &Backend,
+        capacities: &Capacities<'_>,
+        view: &View,
+    ) -> bool {
         let is_recent = match self.flushes.get(&id) {
             None => false,
             Some(FlushState::Moving) => true,
@@ -59,7 +65,9 @@ impl Health {
             .iter()
             .filter(|(_, target)| target.tag == backend.tag && takes_users(target));
         targets.clone().any(|(&id, _)| self.may_work(id, view))
-            && !targets.any(|(&id, target)| self.is_about_to_go_down(id, target, down_for, view))
+            && !targets.any(|(&id, target)| {
+                self.is_about_to_go_down(id, target, down_for, capacities, view)
+            })
     }
 
     fn may_work(&self, id: BackendId, view: &View) -> bool {
@@ -76,6 +84,7 @@ impl Health {
         id: BackendId,
         backend: &Backend,
         down_for: u64,
+        capacities: &Capacities<'_>,
         view: &View,
     ) -> bool {
         let now = self.now;
@@ -91,7 +100,7 @@ impl Health {
                 .fence_status(id, backend, now)
                 .is_some_and(|status| status.is_failure()),
             (Kind::Held, _) | (_, Verdict::Good | Verdict::NotAccepting) => false,
-            (_, Verdict::Failed) => self.floor(id, backend, view).is_none(),
+            (_, Verdict::Failed) => self.floor(id, backend, capacities, view).is_none(),
             (_, Verdict::Unknown) => {
                 !self.is_outvoted(id, view, now) && self.watches_of(id).any(awaits_votes)
             }

@@ -1,6 +1,8 @@
 //! Collects all that the transitions of one backend depend on.
 
 use super::decide::{COMMAND_RETRY, MARK_PROPAGATION};
+use super::floor::Capacities;
+use super::quorum::Role;
 use super::{Backend, Capacity, FenceStatus, Health, Kind, Mark, Verdict, View};
 use crate::Wall;
 use crate::ring::TierCommand;
@@ -55,7 +57,7 @@ pub(super) struct Observation<'v> {
     pub hold_down: u64,
     /// The backend is a standby that is down, and has no primary to catch up from.
     pub is_stale_standby: bool,
-    /// The backend is down, and its users are to be moved now.
+    /// The backend is down, and this proxy is to move its users now.
     pub is_flush_due: bool,
     /// The fence command may be running for the backend.
     pub is_fence_running: bool,
@@ -81,6 +83,8 @@ impl Health {
         &self,
         id: BackendId,
         backend: &'v Backend,
+        role: Role,
+        capacities: &Capacities<'_>,
         view: &View,
     ) -> Observation<'v> {
         let now = self.now;
@@ -96,12 +100,14 @@ impl Health {
             mark: self.marks.get(id),
             vote,
             floor: should_leave
-                .then(|| self.floor(id, backend, view))
+                .then(|| self.floor(id, backend, capacities, view))
                 .flatten(),
             is_checked: self.is_checked(id, now),
             hold_down: self.hold_down(id, backend, view, now),
             is_stale_standby: self.is_stale_standby(backend, view, now),
-            is_flush_due: state == BackendState::Down && self.is_flush_due(id, backend, view),
+            is_flush_due: role == Role::Leader
+                && state == BackendState::Down
+                && self.is_flush_due(id, backend, capacities, view),
             is_fence_running: self.fence_runs_at(id, now).is_some(),
             is_committed: last_command.is_some() || self.is_fenced(id, backend, now),
             kind_when_down: self.mark_when_down(backend),
