@@ -26,6 +26,7 @@ const LIMITS: Limits = Limits {
     kick_delay: Duration::from_secs(2),
     move_limit: Duration::from_secs(30),
     max_parallel_moves: 100,
+    has_move_limit: false,
     max_parallel_kicks: 100,
     output_buffer: 10 << 20,
     flush_script: false,

@@ -42,7 +42,7 @@ impl BackendView {
     }
 }
 
-/// The state of a backend. Lookups need only its role, and whether its tag is switching.
+/// The state of a backend. Lookups need only its role, and whether it is switching or being evacuated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BackendState {
     /// Tag whose users it serves.
@@ -61,6 +61,8 @@ pub struct BackendState {
     pub role: Option<PairRole>,
     /// The backend's tag changes between primaries and standby, or its locator is not confirmed: all logins wait.
     pub is_switching: bool,
+    /// The backend is down, and a flush moves its users on request: their logins wait for that.
+    pub is_evacuating: bool,
     /// The backend's tag has a `promote_command`, which has not succeeded for it. It runs no mail server.
     pub is_dormant: bool,
 }

@@ -55,6 +55,8 @@ pub struct SnapshotBuilder {
     generation: u64,
     /// Backends that are being flushed.
     flushing: Arc<[BackendId]>,
+    /// Backends whose users some proxy moves on request.
+    evacuating: BTreeSet<BackendId>,
     /// Backends that are being drained.
     drains: Arc<[Drain]>,
     records: Arc<Records>,
@@ -108,6 +110,7 @@ impl SnapshotBuilder {
             backends,
             generation: 0,
             flushing: Arc::default(),
+            evacuating: BTreeSet::new(),
             drains: Arc::default(),
             records: Arc::default(),
             home_records: Arc::default(),
@@ -164,6 +167,19 @@ impl SnapshotBuilder {
     pub(super) fn set_flushing(&mut self, flushing: Arc<[BackendId]>) {
         self.flushing = flushing;
         self.shown = None;
+    }
+
+    /// Begins or ends the evacuation of a backend. Returns whether that is a change.
+    pub(super) fn set_evacuating(&mut self, backend: BackendId, is_evacuating: bool) -> bool {
+        let is_change = if is_evacuating {
+            self.evacuating.insert(backend)
+        } else {
+            self.evacuating.remove(&backend)
+        };
+        if is_change {
+            self.shown = None;
+        }
+        is_change
     }
 
     /// Suspended users, and tags that have failed over.
@@ -392,6 +408,7 @@ impl SnapshotBuilder {
                     ordered: backend.ordered,
                     emptied: backend.emptied,
                     role: self.role(backend),
+                    is_evacuating: backend.down && self.evacuating.contains(&backend.id),
                     is_dormant: self.is_dormant(backend),
                     is_switching: self.switching.contains(self.backends.tag_name(backend.tag))
                         || self.locators.is_unconfirmed(backend.id),

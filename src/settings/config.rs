@@ -118,7 +118,8 @@ declare_settings! {
     /// in, even if old sessions are left. The same at all proxies of a ring; Dovecot's directors have 30 s.
     move_timeout: Duration = "30 s", Live, range(5, 3600);
 
-    /// Users moved at a time by one flush, unless the command says otherwise.
+    /// Users moved at a time by one flush, unless the command says otherwise. Users who wait to leave a backend that is
+    /// down go first. They count against this limit only if you set it, or have a flush script.
     director_max_parallel_moves: u32 = "100", Live, at_least(1);
 
     /// Kicks by administrators that may be in progress at a time.

@@ -254,6 +254,13 @@ impl UserTable {
         &self.notes
     }
 
+    /// Tells the ring that a login waits for the move of this user. The caller repeats that while it waits.
+    #[cold]
+    pub fn request_move(&self, key: UserKey) {
+        self.notes.put(key);
+        self.notes.wake();
+    }
+
     /// Lets the ring do something to one shard, whose lock is held meanwhile.
     pub fn with_shard<R>(&self, shard: usize, action: impl FnOnce(&mut Shard) -> R) -> R {
         let mut shard = self.shards[shard].lock();

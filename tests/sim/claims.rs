@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use homing_core::registry::{Places, TableAccess, second_look};
-use homing_core::users::{Decision, Home, Verdict};
+use homing_core::users::{Decision, Home, Verdict, awaits_move};
 use homing_core::{DelayReason, Mono, UserHash, UserKey};
 use homing_wire::identity::BackendId;
 
@@ -71,7 +71,13 @@ impl Places for ThreadPlaces<'_> {
 
     fn home(&mut self, key: UserKey) -> Home {
         let table = self.world.table(self.n);
-        Home::of(table.peek(key).as_ref(), key, &table.snapshot)
+        let known = table.peek(key);
+        if known.is_some_and(|entry| awaits_move(&entry, &table.snapshot)) {
+            self.world.stats.move_requests += 1;
+            self.world.post(self.n, key);
+            return Home::Wait(DelayReason::Killing);
+        }
+        Home::of(known.as_ref(), key, &table.snapshot)
     }
 
     fn claim(&mut self, _: UserKey, backend: BackendId, _: Mono) -> Verdict {

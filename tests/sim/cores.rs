@@ -85,6 +85,7 @@ impl World {
     }
 
     fn note(&mut self, n: usize, found: &Found) {
+        self.stats.move_requests += u64::from(found.note == Note::MoveFirst);
         if let Some(key) = found.key.filter(|_| found.note != Note::None) {
             self.post(n, key);
         }

@@ -354,12 +354,22 @@ fn policy(rng: &mut Rng) -> Policy {
 
 /// In strict seeds and in those with fencing no fault excuses a user on two backends.
 pub fn run(seed: u64, bug: Option<Bug>, print: bool) -> Outcome {
+    run_with(seed, bug, print, |_| {})
+}
+
+/// As [`run`], with a `change` of what the seed has drawn.
+pub fn run_with(
+    seed: u64,
+    bug: Option<Bug>,
+    print: bool,
+    change: impl FnOnce(&mut Options),
+) -> Outcome {
     let mut rng = Rng::new(seed ^ 0x4ea1_7400);
     let proxies = rng.pick(&[1, 2, 2, 3, 3, 3, 4, 5]);
     let fencing = proxies >= 3 && rng.percent(50);
     let has_standby = rng.percent(20);
     let slowest = rng.pick(&[2 * MS, 20 * MS, 100 * MS]);
-    let options = Options {
+    let mut options = Options {
         strict: !fencing && !has_standby && proxies > 1 && rng.percent(50),
         fencing,
         has_standby,
@@ -379,6 +389,7 @@ pub fn run(seed: u64, bug: Option<Bug>, print: bool) -> Outcome {
         kick_time: rng.pick(&[MS, 800 * MS]),
         ..calm_options(proxies)
     };
+    change(&mut options);
     let policy = policy(&mut rng);
     let witness = (proxies >= 3 && rng.percent(30)).then(|| rng.index(proxies));
     let mut world = World::of(options, (rng, Rng::new(!seed)), bug, print);

@@ -98,6 +98,9 @@ pub struct Options {
     pub kick_time: u64,
     pub output_buffer: usize,
     pub flush_script: bool,
+    pub max_parallel_moves: usize,
+    /// The operator has set `director_max_parallel_moves`.
+    pub has_move_limit: bool,
     pub user_limit: u64,
     /// All proxies at one address, with a port each.
     pub shared_ip: bool,
@@ -192,6 +195,8 @@ impl Options {
             fault_every: rng.pick(&[5, 30, 120]) * SECOND,
             command_every: rng.pick(&[0, 3, 20, 90]) * SECOND,
             forced_commands: rng.percent(40),
+            max_parallel_moves: 100,
+            has_move_limit: false,
             old: None,
             scripts_hang: false,
             unanswered_kicks: 0,

@@ -14,6 +14,7 @@ mod commands;
 mod cores;
 mod cut_link;
 mod drive;
+mod evacuations;
 mod failover;
 mod farm;
 mod faults;

@@ -111,6 +111,8 @@ pub struct Stats {
     /// Logins while a machine was at work.
     pub beside: u64,
     pub answered: u64,
+    /// How often a login has waited for its move in an evacuation.
+    pub move_requests: u64,
     /// Logins through the proxy.
     pub claims: u64,
     /// Logins of the proxy that went to the wrong backend first.

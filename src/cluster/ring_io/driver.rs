@@ -32,6 +32,7 @@ pub fn limits(config: &Config) -> Limits {
         kick_delay: config.director_user_kick_delay,
         move_limit: config.move_timeout,
         max_parallel_moves: number(config.director_max_parallel_moves),
+        has_move_limit: config.has_move_limit,
         max_parallel_kicks: number(config.director_max_parallel_kicks),
         output_buffer: usize::try_from(config.director_output_buffer_size).unwrap_or(usize::MAX),
         flush_script: config.director_flush_socket.is_some()

@@ -5,7 +5,7 @@ use homing_wire::identity::BackendId;
 use super::{QuietUsers, Registered, has_left};
 use crate::ring::Kick;
 use crate::snapshot::Snapshot;
-use crate::users::Entry;
+use crate::users::{Entry, awaits_move};
 use crate::{Mono, TagId, UserHash, UserKey};
 
 /// A request to end sessions. The reason decides which sessions are meant, and the [`Manner`] in which each one ends.
@@ -61,7 +61,8 @@ pub enum SessionScope<'a> {
 /// The logins in progress that must leave their backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LoginScope {
-    /// The logins of a user, or of all, whom the user table has elsewhere or as being moved.
+    /// The logins of a user, or of all, whom the user table has elsewhere, as being moved, or at a backend that is
+    /// being evacuated.
     Misplaced(Option<UserHash>),
     /// The logins at a backend that are not kicked yet.
     Backend(BackendId),
@@ -226,7 +227,9 @@ impl LoginScope {
         };
         let hash = login.user;
         let key = UserKey { tag, hash };
-        has_left(peek(key), key, login.backend, snapshot)
+        let known = peek(key);
+        has_left(known, key, login.backend, snapshot)
+            || known.is_some_and(|entry| awaits_move(&entry, snapshot))
     }
 }
 

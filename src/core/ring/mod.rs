@@ -71,7 +71,7 @@ mod views;
 mod voters;
 
 pub use backends::Recall;
-pub use commands::{GracePeriod, MAX_REQUESTS};
+pub use commands::{GracePeriod, MAX_REQUESTS, MAX_URGENT_MOVES};
 pub use drains::{DrainState, Draining, MAX_DRAINS, MAX_RATE};
 pub use driver::{
     Answer, Asker, Change, CommandError, ConnId, Event, FailbackError, FailoverRequest, Flush,
@@ -87,8 +87,8 @@ pub use views::{Report, RingView, Whereabouts};
 
 use backends::BackendLines;
 use commands::{
-    CommandQueue, Flushes, GracefulCommands, InterruptedCommands, QuietQuestions, Replies,
-    TaskWaits, audit,
+    CommandQueue, Evacuations, Flushes, GracefulCommands, InterruptedCommands, QuietQuestions,
+    Replies, TaskWaits, audit,
 };
 use leases::{Receipts, ReverseCalls, RollCalls};
 use locators::LocatorKeeper;
@@ -130,6 +130,7 @@ pub struct Ring {
     quiet: QuietQuestions,
     task_waits: TaskWaits,
     flushes: Flushes,
+    evacuations: Evacuations,
     interrupted: InterruptedCommands,
     /// What the process before knew of the others, until [`Input::Start`] uses it.
     restored: Option<RingKnowledge>,
@@ -183,6 +184,7 @@ impl Ring {
             quiet: QuietQuestions::default(),
             task_waits: TaskWaits::default(),
             flushes: Flushes::default(),
+            evacuations: Evacuations::default(),
             interrupted: InterruptedCommands::default(),
             restored: None,
             is_excluded: false,

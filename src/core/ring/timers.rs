@@ -31,6 +31,8 @@ pub(crate) enum Timer {
     VotersSettled,
     /// Give the flushes a turn.
     Flushes,
+    /// Expire evacuations, and repeat the requests for moves.
+    Evacuations,
     /// Give the drains a turn.
     Drains,
     /// Check whether the commands that an upgrade has interrupted can be resumed.

@@ -143,6 +143,8 @@ impl Ring {
             flushes: _,
             records: _,
             locators: _,
+            // Their proxies repeat them each second.
+            evacuations: _,
             // The driver has them from `Output::SaveVotes`, and passes them on.
             votes: _,
             // The new process begins these afresh when it joins the ring.
@@ -311,6 +313,8 @@ impl Ring {
                     ticket,
                     backends,
                     max_moves,
+                    // The old process does not say who has chosen the limit.
+                    has_own_limit: true,
                     until,
                 };
                 let begun = self.flushes.begin(

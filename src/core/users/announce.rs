@@ -1,7 +1,7 @@
 //! What the ring announces about a user that a serving core has noted.
 
 use super::shard::is_live;
-use super::{Entry, Shard};
+use super::{Entry, Shard, awaits_move};
 use crate::snapshot::Snapshot;
 use crate::{UserKey, Wall};
 
@@ -14,6 +14,8 @@ pub enum Announce {
     Settled,
     /// Another proxy must be asked.
     Ask,
+    /// MOVE-FIRST: a login waits for the user's move.
+    MoveFirst,
     /// USER, as the user is stored.
     User(Entry),
     /// USER-WEAK: the user was marked as weak, and waits for this line to come home.
@@ -26,6 +28,13 @@ impl Shard {
     pub fn announce(&mut self, key: UserKey, now: Wall, snapshot: &Snapshot) -> Announce {
         // A note that marks nothing is one of a lookup that waits.
         let waits = !self.take_note(key);
+        if waits
+            && self
+                .peek(key, now, snapshot)
+                .is_some_and(|entry| awaits_move(entry, snapshot))
+        {
+            return Announce::MoveFirst;
+        }
         let nothing = if waits {
             Announce::Settled
         } else {

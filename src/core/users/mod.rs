@@ -26,7 +26,7 @@ mod table;
 pub use announce::Announce;
 pub use claims::{Home, Verdict};
 pub use entry::Entry;
-pub use moving::{MoveNeed, Started};
+pub use moving::{MoveNeed, Started, awaits_move};
 pub(crate) use remote_update::missed_flush;
 pub use remote_update::{
     Announcement, Outcome, Recipients, RemoteUpdate, StaleSide, UpdateResult, WeakCopy,

@@ -34,6 +34,16 @@ pub enum MoveNeed {
     Move,
 }
 
+/// Whether a login of this user waits for a move that has not begun: its backend is being evacuated, and another one
+/// can take it. The ring must be told of such a login.
+#[inline]
+pub fn awaits_move(entry: &Entry, snapshot: &Snapshot) -> bool {
+    let backend = snapshot.backend(entry.backend());
+    backend.is_some_and(|backend| backend.shown.is_evacuating)
+        && !entry.is_killing()
+        && snapshot.choose(entry.key()).is_some()
+}
+
 impl Shard {
     /// What an operator's command to move a user to `backend` comes to. A move that another proxy
     /// has begun ([`Shard::start_move`]) is not asked.

@@ -1,7 +1,7 @@
 //! One shard of the user table, and what happens to an entry when its user logs in, is kept alive
 //! by a session, or grows old.
 
-use super::{Entry, Table};
+use super::{Entry, Table, awaits_move};
 use crate::placement_rules::RulesGate;
 use crate::snapshot::Snapshot;
 use crate::{BackendSlot, DelayReason, Refusal, UserHash, UserKey, Via, Wall};
@@ -36,6 +36,8 @@ pub enum Note {
     Confirm,
     /// The user is unknown, or near its expiry, at a proxy that is joining: ask another one.
     Ask,
+    /// The user's backend is being evacuated: have the user moved now.
+    MoveFirst,
 }
 
 /// What a lookup did.
@@ -342,6 +344,9 @@ impl Login {
 fn known(entry: &mut Entry, via: Via, now: Wall, snapshot: &Snapshot) -> Login {
     if entry.is_killing() || snapshot.is_switching(entry.backend()) {
         return Login::wait(DelayReason::Killing);
+    }
+    if awaits_move(entry, snapshot) {
+        return Login::of(Decision::Wait(DelayReason::Killing), Note::MoveFirst);
     }
     if snapshot.alone && snapshot.synced {
         entry.set_weak(false);

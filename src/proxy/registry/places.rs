@@ -1,7 +1,7 @@
 //! The user table, as the owner of a session reads it for the second look.
 
 use homing_core::registry::Places;
-use homing_core::users::{Home, Verdict};
+use homing_core::users::{Home, Verdict, awaits_move};
 use homing_core::{DelayReason, Mono, UserHash, UserKey, Via};
 use homing_os::clock;
 use homing_user_table::{SnapshotCache, UserTable};
@@ -30,6 +30,10 @@ impl Places for UserPlaces<'_> {
         }
         let snapshot = self.snapshot.load();
         let known = self.user_table.peek(key, clock::wall(), snapshot);
+        if known.is_some_and(|entry| awaits_move(&entry, snapshot)) {
+            self.user_table.request_move(key);
+            return Home::Wait(DelayReason::Killing);
+        }
         Home::of(known.as_ref(), key, snapshot)
     }
 

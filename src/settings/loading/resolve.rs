@@ -108,6 +108,7 @@ pub(crate) fn resolve(
     let own = document.listeners.iter().filter_map(Listed::own_backends);
     own_backends::resolve(own, &mut s, network, problems);
     s.has_lmtp_backend_timeout = document.place(key::lmtp_backend_timeout).is_some();
+    s.has_move_limit = document.place(key::director_max_parallel_moves).is_some();
     s.has_usual_checks = s.health_checks.is_empty();
     let has_names = named_backends::has_any(document.list(key::director_mail_servers));
     health::add_usual(&mut s, has_names);

@@ -40,6 +40,8 @@ macro_rules! declare_settings {
             pub has_usual_checks: bool,
             /// The file sets `lmtp_backend_timeout`, which then also limits the wait for the answers to a message.
             pub has_lmtp_backend_timeout: bool,
+            /// The file sets `director_max_parallel_moves`, which then also limits the moves of users who wait.
+            pub has_move_limit: bool,
             /// The `[[tag]]` tables, each with another name.
             pub tags: Vec<TagSettings>,
         }
@@ -79,6 +81,7 @@ macro_rules! declare_settings {
                     health_checks: Vec::new(),
                     has_usual_checks: false,
                     has_lmtp_backend_timeout: false,
+                    has_move_limit: false,
                     tags: Vec::new(),
                 };
                 for spec in TABLE.iter().filter(|spec| !spec.default.is_empty()) {

@@ -48,6 +48,8 @@ impl RingLevel {
     pub const NAMES: Self = Self::V12;
     /// HOME, HOME-SUMS, and records of promotions.
     pub const HOME_RECORDS: Self = Self::V12;
+    /// EVACUATE and MOVE-FIRST.
+    pub const EVACUATIONS: Self = Self::V16;
     /// RULES.
     pub const RULES: Self = Self::V16;
     /// ROLL from left to left, for the extension of a lease.

@@ -16,6 +16,7 @@ pub use crate::identity::MemberId;
 
 mod dense;
 mod error;
+mod evacuation;
 mod fields;
 mod home_records;
 mod homes;
@@ -36,6 +37,7 @@ mod write;
 
 pub use dense::{HandUsers, MAX_AGE};
 pub use error::{RingError, Verdict};
+pub use evacuation::{EvacuationLine, MoveRequest};
 pub use home_records::{HomeLine, HomeSums, MAX_HOME_TAG, SUMS_PER_LINE, SumsOf};
 pub use homes::{
     HomeQuestion, HomesRound, MAX_RECORD_KEY, Objection, ROOM_FOR_QUESTIONS, RecordLine,
@@ -231,6 +233,8 @@ pub enum Command<'a> {
     Keepalive,
     /// `MAY-MOVE`: is none under way for these users?
     MayMove(MayMove),
+    /// `EVACUATE`, `MOVE-FIRST`: a backend that is down is being flushed; one of its users waits.
+    Evacuation(EvacuationLine),
     /// `RECORD`: a suspension, a failover or a ban is set or lifted.
     Record(RecordLine),
     /// `HOMES`: do all proxies have the same user map, and may these users begin at their tags?

@@ -306,6 +306,14 @@ fn between_homing<'a>(word: &[u8], rest: Option<&'a [u8]>) -> Result<Command<'a>
         b"KEEPALIVE" => Command::Keepalive,
         b"ASK-FIRST" => Command::AskFirst,
         b"MAY-MOVE" => Command::MayMove(MayMove::read(Fields::new("MAY-MOVE", rest))?),
+        b"EVACUATE" => Command::Evacuation(super::EvacuationLine::read(
+            Fields::new("EVACUATE", rest),
+            false,
+        )?),
+        b"MOVE-FIRST" => Command::Evacuation(super::EvacuationLine::read(
+            Fields::new("MOVE-FIRST", rest),
+            true,
+        )?),
         b"RECORD" => Command::Record(RecordLine::read(Fields::new("RECORD", rest))?),
         b"HOMES" => Command::Homes(HomesRound::read(Fields::new("HOMES", rest))?),
         b"HOME" => Command::Home(super::HomeLine::read(Fields::new("HOME", rest))?),

@@ -29,6 +29,7 @@ pub const LIMITS: Limits = Limits {
     kick_delay: Duration::from_secs(2),
     move_limit: Duration::from_secs(30),
     max_parallel_moves: 100,
+    has_move_limit: false,
     max_parallel_kicks: 2,
     output_buffer: 32 << 10,
     flush_script: true,

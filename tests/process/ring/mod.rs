@@ -1,6 +1,7 @@
 //! Proxies that share their state.
 
 pub mod backend_list;
+pub mod evacuation;
 pub mod fencing_steps;
 pub mod leave;
 pub mod peer;

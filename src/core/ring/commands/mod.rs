@@ -10,11 +10,13 @@
 //! | `quiet` | QUIET: which users are quiet at all proxies |
 //! | `task_waits`, `waitlist` | MAY-MOVE: moves that wait for deliveries and commands; the users of one |
 //! | `flushes` | all users of a backend move |
+//! | `evacuations`, `urgent` | EVACUATE and MOVE-FIRST: users who wait move first; the queue and the pace of their moves |
 //! | `mover` | how flushes and drains move a user |
 //! | `interrupted` | commands that an upgrade interrupts |
 //! | `audit` | who has commanded what, for the logs of all proxies |
 
 pub(crate) mod audit;
+mod evacuations;
 mod flushes;
 mod grace;
 mod graceful;
@@ -24,8 +26,10 @@ mod queue;
 mod quiet;
 mod replies;
 mod task_waits;
+mod urgent;
 mod waitlist;
 
+pub(crate) use evacuations::Evacuations;
 pub(crate) use flushes::{FlushCommand, Flushes};
 pub(crate) use grace::Backlog;
 pub use grace::GracePeriod;
@@ -37,3 +41,4 @@ pub(crate) use queue::{Admission, CommandQueue};
 pub(crate) use quiet::{QuietAnswer, QuietLine, QuietQuestions, is_quiet};
 pub(crate) use replies::Replies;
 pub(crate) use task_waits::{TaskWaits, longest_wait};
+pub use urgent::MAX_URGENT_MOVES;

@@ -29,9 +29,9 @@ pub(crate) struct Mover<'a, T> {
 }
 
 impl<T: Table> Mover<'_, T> {
-    /// Whether fewer than `most` users are moving, those of other commands and proxies included.
+    /// Whether fewer than `most` users are moving, those of other commands and proxies included. Exempt moves do not count.
     pub fn has_room(&self, most: usize) -> bool {
-        self.moves.running().moving() < most
+        self.moves.running().moving() - self.moves.exempt() < most
     }
 
     /// Whether users wait for their tasks before they leave this backend.

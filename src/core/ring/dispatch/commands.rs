@@ -157,6 +157,7 @@ impl Ring {
             ticket,
             backends,
             max_moves: max_moves.unwrap_or(self.tier.limits().max_parallel_moves),
+            has_own_limit: max_moves.is_some(),
             until,
         };
         self.flushes

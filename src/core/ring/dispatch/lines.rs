@@ -195,6 +195,11 @@ impl Ring {
                 let answer = self.quiet.not_asked(proxy, number, by, tier, table);
                 self.follow_quiet_answer(answer, table);
             }
+            Command::Evacuation(line) => {
+                if let Some(user) = self.evacuations.received(line, tier) {
+                    self.flushes.move_first(user, tier, table);
+                }
+            }
             Command::AskFirst => self.task_waits.ask_first_received(id, &mut tier.mesh),
             Command::MayMove(question) => self.task_waits.received(&question, tier, table),
 

@@ -49,6 +49,11 @@ impl Ring {
 
     /// Gives flushes and drains their turns.
     fn empty_backends<T: Table>(&mut self, table: &mut T) {
+        for key in self.users.take_awaiting_move() {
+            if let Some(user) = self.evacuations.request_move(key, &mut self.tier, table) {
+                self.flushes.move_first(user, &mut self.tier, table);
+            }
+        }
         let mut mover = Mover {
             tier: &mut self.tier,
             moves: &mut self.moves,
@@ -56,8 +61,12 @@ impl Ring {
             quiet: &mut self.quiet,
             table,
         };
-        self.flushes
-            .advance(&mut self.backend_lines, &mut self.replies, &mut mover);
+        self.flushes.advance(
+            &mut self.backend_lines,
+            &mut self.replies,
+            &mut self.evacuations,
+            &mut mover,
+        );
         self.flushes.show(mover.tier);
         mover.tier.show_drains();
         self.backend_lines.forget_emptied(mover.tier, mover.table);
@@ -151,6 +160,7 @@ impl Ring {
         }
         self.users.tick(&mut self.tier, table);
         self.moves.tick(&mut self.tier, table);
+        self.evacuations.tick(&mut self.tier);
         let overdue = self.queue.take_overdue(self.tier.now().mono);
         self.replies
             .fail_all(overdue, RequestError::TimedOut, &mut self.tier.mesh);
@@ -185,6 +195,7 @@ impl Ring {
             replies: _,
             quiet: _,
             flushes: _,
+            evacuations: _,
             interrupted: _,
             restored: _,
             is_excluded: _,
@@ -193,7 +204,7 @@ impl Ring {
         let deadlines = [
             tier.next_deadline(),
             users.next_deadline(),
-            moves.next_deadline(tier),
+            moves.next_deadline(),
             roll_calls.next_deadline(receipts.is_awaited(), moves, tier),
             reverse_calls.next_deadline(tier),
             records.next_deadline(),

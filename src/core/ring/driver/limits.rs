@@ -26,6 +26,8 @@ pub struct Limits {
     pub move_limit: Duration,
     /// `director_max_parallel_moves`: of one bulk reset.
     pub max_parallel_moves: usize,
+    /// The operator has set `director_max_parallel_moves`, so it binds the moves of waiting users too.
+    pub has_move_limit: bool,
     /// `director_max_parallel_kicks`: operators' kicks wait while this many are under way, no matter who
     /// ordered those.
     pub max_parallel_kicks: usize,

@@ -29,7 +29,7 @@ pub(crate) use lease::{Leases, Renewal};
 pub(crate) use outcome::{EndingSessions, RollOutcome};
 pub(crate) use receipts::Receipts;
 pub(crate) use reverse::ReverseCalls;
-pub(crate) use roll_calls::RollCalls;
+pub(crate) use roll_calls::{HOLD_PAUSE, RollCalls};
 pub use terms::RETRANSMIT;
 pub(crate) use terms::{
     FENCED_AFTER, LEASE, MARGIN, SILENT_AFTER, can_call_roll, fingerprint, is_majority,

@@ -28,7 +28,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 const SHORT_PAUSE: Duration = Duration::from_millis(125);
 /// The pause between roll calls while fencing holds moves. A proxy in a crash loop loses or spoils many of them, and a
 /// move's countdown needs a good one to begin, and another to end.
-const HOLD_PAUSE: Duration = Duration::from_millis(250);
+pub(crate) const HOLD_PAUSE: Duration = Duration::from_millis(250);
 /// A proxy counts as having left for this long after its last roll call. A new process has not left, and sends none.
 const LEFT_FOR: Duration = PAUSE.saturating_mul(4);
 

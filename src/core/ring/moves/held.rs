@@ -32,11 +32,9 @@ impl UserMoves {
     }
 
     /// When a step of a move is due, or a hold ends by itself.
-    pub fn next_deadline(&self, tier: &TierState) -> Option<Mono> {
-        // With fencing there may be many holds, and none has an end.
-        let holds = self.held.values().take_while(|_| !tier.has_fencing());
-        holds
-            .filter_map(Barrier::deadline)
+    pub fn next_deadline(&self) -> Option<Mono> {
+        self.first_hold_deadline
+            .into_iter()
             .chain(self.running.next_deadline())
             .min()
     }
@@ -53,6 +51,7 @@ impl UserMoves {
         let deadline = (!tier.has_fencing()).then(end);
         let hold = Barrier::new(Rule::Move(key.hash), tier.barrier_start(), deadline);
         self.held.insert(key, hold);
+        self.first_hold_deadline = self.first_hold_deadline.into_iter().chain(deadline).min();
     }
 
     /// With fencing: forgets the held moves that began at `latest` or before. If the majority knows one, it tells this
@@ -80,20 +79,34 @@ impl UserMoves {
             return;
         }
         if tier.mesh.right().is_none() && tier.mesh.left_can_carry() {
-            for moving in self.running.iter() {
-                let start = BarrierStart {
-                    at: moving.since,
-                    ..tier.barrier_start()
-                };
-                let deadline = moving.since + tier.limits().move_limit;
-                let hold = Barrier::new(Rule::Move(moving.key.hash), start, Some(deadline));
-                self.held.entry(moving.key).or_insert(hold);
-            }
+            self.hold_running(tier);
         } else if !can_call_roll(&tier.mesh) {
             self.release_all(tier, table);
         }
         let now = tier.now().mono;
-        self.release_where(|hold| hold.is_overdue(now), tier, table);
+        if self.first_hold_deadline.is_some_and(|first| first <= now) {
+            self.release_where(|hold| hold.is_overdue(now), tier, table);
+        }
+    }
+
+    fn hold_running(&mut self, tier: &TierState) {
+        if std::mem::replace(&mut self.are_all_held, true) {
+            return;
+        }
+        for moving in self.running.iter() {
+            let start = BarrierStart {
+                at: moving.since,
+                ..tier.barrier_start()
+            };
+            let deadline = moving.since + tier.limits().move_limit;
+            let hold = Barrier::new(Rule::Move(moving.key.hash), start, Some(deadline));
+            self.held.entry(moving.key).or_insert(hold);
+        }
+        self.find_first_hold_deadline();
+    }
+
+    fn find_first_hold_deadline(&mut self) {
+        self.first_hold_deadline = self.held.values().filter_map(Barrier::deadline).min();
     }
 
     /// Releases the moves whose old sessions are over, by a roll call of ours.
@@ -123,7 +136,10 @@ impl UserMoves {
         for (key, _) in self.held.extract_if(.., |_, hold| is_over(hold)) {
             if self.running.state(key).is_none() {
                 let_user_in(key, tier, table);
+            } else {
+                self.are_all_held = false;
             }
         }
+        self.find_first_hold_deadline();
     }
 }

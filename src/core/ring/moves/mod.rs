@@ -7,7 +7,7 @@
 //! | `missed`, `log` | moves that a proxy has missed; the last move of each user |
 //! | `leaving` | users who must leave a backend |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::driver::{
     CommandError, ConnId, Event, Flush, FlushResult, Kick, LocalProxy, Output, Table,
@@ -20,7 +20,7 @@ use crate::backends::{Backend, BackendError};
 use crate::moves::{Begin, Context, Effect, Moves, Old};
 use crate::registry::EndSessions;
 use crate::users::MoveNeed;
-use crate::{BackendSlot, UserHash, UserKey};
+use crate::{BackendSlot, Mono, UserHash, UserKey};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{Broadcast, Command, Hash, MemberId, Origin};
 use homing_wire::time::nanos;
@@ -50,6 +50,12 @@ pub(crate) struct UserMoves {
     log: MoveLog,
     /// Moves that wait for a roll call.
     held: BTreeMap<UserKey, Barrier>,
+    /// The earliest deadline in `held`, so that no input has to search for it.
+    first_hold_deadline: Option<Mono>,
+    /// Each running move is known to be in `held`.
+    are_all_held: bool,
+    /// Running moves of this proxy that do not count against `director_max_parallel_moves`.
+    exempt: BTreeSet<UserKey>,
     /// Moves that began while a proxy was joining us, and whether their USER-KILLED waits for it.
     joiner_moves: BTreeMap<Hash, bool>,
 }
@@ -58,6 +64,18 @@ impl UserMoves {
     /// The moves whose sessions are being ended, or that wait for other proxies' USER-KILLED.
     pub fn running(&self) -> &Moves {
         &self.running
+    }
+
+    /// How many of the running moves are exempt from the limit.
+    pub fn exempt(&self) -> usize {
+        self.exempt.len()
+    }
+
+    /// Exempts a running move from the limit, so that it takes no room from flushes and drains.
+    pub fn exempt_from_limit(&mut self, key: UserKey) {
+        if self.running.state(key).is_some() {
+            self.exempt.insert(key);
+        }
     }
 
     /// The sessions that this proxy is still ending, for whatever reason.
@@ -208,9 +226,7 @@ impl UserMoves {
                 .proxy()
                 .end_sessions(EndSessions::Displaced(Some(key.hash)));
         }
-        self.step(tier, table, |moves, context, effects| {
-            _ = moves.begin(begin, context, effects)
-        });
+        self.begin(begin, tier, table);
     }
 
     /// Ends the sessions of a user that no backend can take. The others are told nothing of it before HOST-FLUSH, and have
@@ -237,6 +253,11 @@ impl UserMoves {
             kick: true,
             alone: true,
         };
+        self.begin(begin, tier, table);
+    }
+
+    fn begin<T: Table>(&mut self, begin: Begin, tier: &mut TierState, table: &mut T) {
+        self.are_all_held = false;
         self.step(tier, table, |moves, context, effects| {
             _ = moves.begin(begin, context, effects)
         });
@@ -389,6 +410,7 @@ impl UserMoves {
                 }));
             }
             Effect::Ended { key, timed_out } => {
+                self.exempt.remove(&key);
                 if let Some(state) = timed_out {
                     tier.mesh
                         .log(Event::MoveTimedOut(key.hash, state.to_string()));

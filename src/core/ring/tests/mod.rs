@@ -280,6 +280,7 @@ pub(super) fn limits(node: usize) -> Limits {
         kick_delay: Duration::from_secs(2),
         move_limit: Duration::from_secs(30),
         max_parallel_moves: 100,
+        has_move_limit: false,
         max_parallel_kicks: 100,
         output_buffer: 10 << 20,
         flush_script: false,

@@ -103,6 +103,10 @@ impl TierState {
         }
     }
 
+    pub fn show_evacuating(&mut self, backend: BackendId, is_evacuating: bool) {
+        self.is_stale |= self.builder.set_evacuating(backend, is_evacuating);
+    }
+
     pub fn drains(&self) -> &Drains {
         &self.drains
     }

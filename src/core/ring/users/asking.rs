@@ -21,6 +21,11 @@ impl UserLines {
         }
     }
 
+    /// Takes the users whose logins have been noted as waiting for their moves.
+    pub fn take_awaiting_move(&mut self) -> Vec<UserKey> {
+        std::mem::take(&mut self.awaiting_move)
+    }
+
     /// Notes about users of a shard were lost.
     pub fn notes_lost<T: Table>(&mut self, shard: usize, tier: &mut TierState, table: &mut T) {
         let noted: Vec<UserKey> = table.with(shard, |shard| {
@@ -41,6 +46,7 @@ impl UserLines {
             Announce::Nothing => {}
             Announce::Settled => tier.mesh.emit(Output::Wake(key)),
             Announce::Ask => tier.ask_informant(key),
+            Announce::MoveFirst => self.awaiting_move.push(key),
             Announce::User(entry) => tier.announce_user(&entry, None),
             Announce::Weak(entry) => self.confirming.ask(&entry, tier),
         }

@@ -94,6 +94,8 @@ pub(crate) struct UserLines {
     /// Users that were read and not followed yet.
     batch: Vec<(Placed, LineKind)>,
     confirming: Confirming,
+    /// Users whose logins wait for their moves, until the end of the input.
+    awaiting_move: Vec<UserKey>,
     /// When this proxy started, or began to join its ring again.
     started: Wall,
 }

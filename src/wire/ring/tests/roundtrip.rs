@@ -270,7 +270,7 @@ fn a_query_line() -> BoxedStrategy<Command<'static>> {
 }
 
 fn a_line_about_tasks() -> BoxedStrategy<Command<'static>> {
-    use crate::ring::{MAX_MAY_MOVE, MayMove, Task};
+    use crate::ring::{EvacuationLine, MAX_MAY_MOVE, MayMove, MoveRequest, Task};
     let task = (an_id(), any::<(Hash, u32)>(), bytes(300), bytes(300));
     let task = task.prop_map(|(proxy, (hash, seconds), activity, user)| Task {
         proxy,
@@ -293,11 +293,28 @@ fn a_line_about_tasks() -> BoxedStrategy<Command<'static>> {
     });
     let name =
         "[a-z]{1,9}(\\.[a-z]{1,9}){0,3}".prop_map(|name| Command::Name(name.parse().unwrap()));
+    let request = (an_id(), any::<Hash>()).prop_map(|(mover, user)| MoveRequest { mover, user });
+    let fields = (
+        an_id(),
+        any::<[u32; 2]>(),
+        any::<[u8; 4]>(),
+        prop::option::of(request),
+    );
+    let evacuation = fields.prop_map(|(origin, [turns, hops], address, request)| {
+        Command::Evacuation(EvacuationLine {
+            origin,
+            turns,
+            hops,
+            backend: address.into(),
+            request,
+        })
+    });
     prop_oneof![
         Just(Command::AskFirst),
         Just(Command::Keepalive),
         question,
-        name
+        name,
+        evacuation
     ]
     .boxed()
 }

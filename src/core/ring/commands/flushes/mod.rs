@@ -1,16 +1,18 @@
 //! Flushes: the users of a backend are moved to where the hash ring would place them, a bounded number at a time
-//! (docs/protocol/ring.md, moves).
+//! (docs/protocol/ring.md, moves). `evacuating` has what is special about backends that are down.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
+use super::evacuations::Evacuations;
 use super::grace::{Backlog, GracePeriod};
 use super::mover::{Mover, SHARDS_PER_TURN};
 use super::replies::Replies;
+use super::urgent::{UrgentPace, UrgentQueue};
 use super::waitlist::Waitlist;
 use crate::ring::backends::{BackendLines, Fate};
 use crate::ring::driver::{
-    CommandError, Event, Kick, NOWHERE, RequestError, Staying, Table, Ticket,
+    Asker, CommandError, Event, Kick, NOWHERE, RequestError, Staying, Table, Ticket,
 };
 use crate::ring::mesh::Mesh;
 use crate::ring::moves::leaving::{hashed_backend, still_on, users_of};
@@ -23,7 +25,9 @@ use homing_wire::identity::BackendId;
 use homing_wire::ring::{Broadcast, Hash, Task};
 use homing_wire::upgrade_state::{GracefulAction, WaitingCommand};
 
-/// Most flushes at a time. An operator runs one, and each holds the users of a shard.
+mod evacuating;
+
+/// Most flushes that look through the table at a time. An operator runs one, and each holds the users of a shard.
 const MAX_FLUSHES: usize = 16;
 
 /// Most users without another backend whose kicks are sent together at the end: some 60 bytes each for each neighbour,
@@ -45,13 +49,20 @@ pub(crate) struct FlushCommand {
     pub backends: Vec<BackendId>,
     /// Most users that move at a time, those of others included.
     pub max_moves: usize,
+    /// The command has named `max_moves`, so it binds the moves of waiting users too.
+    pub has_own_limit: bool,
     /// Users move when their sessions are quiet, and at this time in any case. `None`: they do not wait.
     pub until: Option<Mono>,
 }
 
 /// The flushes under way.
 #[derive(Debug, Default)]
-pub(crate) struct Flushes(Vec<BackendFlush>);
+pub(crate) struct Flushes {
+    active: Vec<BackendFlush>,
+    /// Health's flushes beyond [`MAX_FLUSHES`], one for a backend at most. They move only users who wait.
+    deferred: Vec<BackendFlush>,
+    pace: UrgentPace,
+}
 
 impl Flushes {
     /// Begins a flush. Its first step comes at the end of the input. `set_aside`: how many an upgrade has interrupted.
@@ -61,10 +72,20 @@ impl Flushes {
         set_aside: usize,
         mesh: &mut Mesh,
     ) -> Result<(), RequestError> {
-        if self.0.len() + set_aside >= MAX_FLUSHES {
+        let now = mesh.now().mono;
+        let flush = BackendFlush::new(command, now);
+        let is_repeated = self
+            .deferred
+            .iter()
+            .any(|other| other.backends == flush.backends);
+        if self.active.len() + set_aside < MAX_FLUSHES {
+            self.active.push(flush);
+        } else if flush.ticket.asker() == Asker::Health && !is_repeated {
+            self.deferred.push(flush);
+        } else {
             return Err(RequestError::Busy);
         }
-        self.0.push(BackendFlush::new(command, mesh.now().mono));
+        self.pace.restrain_bulk(now);
         // A graceful one may begin behind the turn of this input.
         self.wake(mesh);
         Ok(())
@@ -73,13 +94,13 @@ impl Flushes {
     /// Gives the flushes a turn at once, if there are any.
     pub fn wake(&self, mesh: &mut Mesh) {
         let now = mesh.now().mono;
-        if !self.0.is_empty() {
+        if !self.active.is_empty() {
             mesh.timers_mut().set(Timer::Flushes, now);
         }
     }
 
     fn find(&self, ticket: Ticket) -> Option<&BackendFlush> {
-        self.0.iter().find(|flush| flush.ticket == ticket)
+        self.active.iter().find(|flush| flush.ticket == ticket)
     }
 
     /// Whether the flush of this ticket is at this backend now.
@@ -95,7 +116,7 @@ impl Flushes {
 
     /// One more user of a graceful flush is on its way.
     pub fn count_moved(&mut self, ticket: Ticket) {
-        if let Some(flush) = self.0.iter_mut().find(|flush| flush.ticket == ticket) {
+        if let Some(flush) = self.active.iter_mut().find(|flush| flush.ticket == ticket) {
             flush.moved += 1;
         }
     }
@@ -108,11 +129,11 @@ impl Flushes {
             flush.ticket < Ticket::FIRST_OF_HOST_NAMES && flush.stranded.is_empty()
         };
         let taken = self
-            .0
+            .active
             .extract_if(.., can_wait)
             .map(BackendFlush::into_rest)
             .collect();
-        if self.0.is_empty() {
+        if self.active.is_empty() {
             mesh.timers_mut().stop(Timer::Flushes);
         }
         taken
@@ -121,7 +142,7 @@ impl Flushes {
     /// Puts the backends that are being flushed into the next snapshot. They are saved with it, and the next process says
     /// that they were.
     pub fn show(&self, tier: &mut TierState) {
-        let backends = self.0.iter().flat_map(|flush| &flush.backends);
+        let backends = self.active.iter().flat_map(|flush| &flush.backends);
         tier.show_flushing(backends.copied().collect());
     }
 
@@ -130,31 +151,50 @@ impl Flushes {
         &mut self,
         lines: &mut BackendLines,
         replies: &mut Replies,
+        evacuations: &mut Evacuations,
         mover: &mut Mover<'_, T>,
     ) {
-        if self.0.is_empty() {
-            return;
-        }
+        self.review_deferred(replies, mover.tier);
         let tier = &mut *mover.tier;
         tier.mesh.timers_mut().stop(Timer::Flushes);
+        if self.active.is_empty() {
+            return;
+        }
         if !tier.is_synced() {
             // They would wait for as long as the partition lasts.
             if tier.leases().is_fenced(&tier.mesh) {
-                let tickets = self.0.drain(..).map(|flush| flush.ticket);
+                let all = self.active.drain(..).chain(self.deferred.drain(..));
+                let tickets = all.map(|flush| flush.ticket);
                 replies.fail_all(tickets, CommandError::NoMajority, &mut tier.mesh);
             }
             return;
         }
+        self.pace
+            .update_bulk(mover.moves.running(), tier.now().mono);
+        self.move_waiting_users(mover);
+        if !self.is_room_reserved(mover.tier) {
+            self.take_turns(lines, replies, mover);
+        }
+        self.announce(evacuations, mover);
+    }
+
+    fn take_turns<T: Table>(
+        &mut self,
+        lines: &mut BackendLines,
+        replies: &mut Replies,
+        mover: &mut Mover<'_, T>,
+    ) {
         let mut shards = SHARDS_PER_TURN;
-        for mut flush in std::mem::take(&mut self.0) {
-            match flush.take_turn(&mut shards, lines, mover) {
-                true => flush.finish(replies, &mut mover.tier.mesh),
-                false => self.0.push(flush),
+        for mut flush in std::mem::take(&mut self.active) {
+            if flush.take_turn(&mut shards, lines, &mut self.pace, mover) {
+                flush.finish(replies, &mut mover.tier.mesh);
+            } else {
+                self.active.push(flush);
             }
         }
-        if !self.0.is_empty() {
+        if !self.active.is_empty() {
             // Another one comes first in the next turn.
-            self.0.rotate_left(1);
+            self.active.rotate_left(1);
         }
     }
 }
@@ -185,6 +225,10 @@ struct BackendFlush {
     /// How many backends it began with.
     backend_count: usize,
     max_moves: usize,
+    has_own_limit: bool,
+    urgent: UrgentQueue,
+    /// When EVACUATE is due again. `None`: the flush has not fallen behind at a backend that is down.
+    next_announcement: Option<Mono>,
     begun: Mono,
     until: Option<Mono>,
     /// [`crate::backends::Backends::changes`] at the beginning of this pass, or of the one that found the first of
@@ -219,6 +263,9 @@ impl BackendFlush {
             backend_count: command.backends.len(),
             backends: command.backends.into(),
             max_moves: command.max_moves.max(1),
+            has_own_limit: command.has_own_limit,
+            urgent: UrgentQueue::default(),
+            next_announcement: None,
             begun: now,
             until: command.until,
             changes_before: 0,
@@ -265,6 +312,7 @@ impl BackendFlush {
         &mut self,
         shards: &mut usize,
         lines: &mut BackendLines,
+        pace: &mut UrgentPace,
         mover: &mut Mover<'_, T>,
     ) -> bool {
         let now = mover.tier.now().mono;
@@ -283,7 +331,7 @@ impl BackendFlush {
             let Some(&backend) = self.backends.front() else {
                 return true;
             };
-            if !self.move_found_users(backend, mover) {
+            if !self.move_found_users(backend, pace, mover) {
                 return false;
             }
             let list = mover.task_waits.get(Plan::Flush(self.ticket, backend));
@@ -350,7 +398,12 @@ impl BackendFlush {
     }
 
     /// Returns false if some users must wait until a move ends, or an answer comes.
-    fn move_found_users<T: Table>(&mut self, backend: BackendId, mover: &mut Mover<'_, T>) -> bool {
+    fn move_found_users<T: Table>(
+        &mut self,
+        backend: BackendId,
+        pace: &mut UrgentPace,
+        mover: &mut Mover<'_, T>,
+    ) -> bool {
         let grace = self.grace(mover.tier.limits().kick_delay);
         let grace = grace.filter(|grace| !grace.is_over(mover.tier.now().mono));
         let waits_for_tasks = grace.is_none() && mover.waits_for_tasks(backend);
@@ -370,6 +423,14 @@ impl BackendFlush {
                 // Whether it has gone is seen in the next pass.
                 self.has_active_users = true;
                 mover.propose(key, QuietPurpose::Flush(self.ticket, backend), &grace);
+            } else if self.is_forced_at(backend, mover.tier) {
+                if !pace.has_room_for_bulk() {
+                    return false;
+                }
+                self.move_one(backend, key, mover);
+                if mover.moves.running().state(key).is_some() {
+                    pace.bulk_move_begun(key, mover.tier);
+                }
             } else {
                 self.move_one(backend, key, mover);
             }

@@ -1,0 +1,146 @@
+//! Evacuations: flushes of backends that are down, as all proxies know them (docs/protocol/ring.md, evacuations).
+//!
+//! The proxy of such a flush repeats EVACUATE. Logins of the backend's users then wait everywhere, and their proxies
+//! send MOVE-FIRST. Only the flush begins a move. So its limit holds for the whole tier, no two moves of a user cross,
+//! and a line that is late or lost costs only time.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::ring::driver::{Output, Table};
+use crate::ring::mesh::Mesh;
+use crate::ring::tier::TierState;
+use crate::ring::timers::Timer;
+use crate::{Mono, UserHash, UserKey};
+use homing_wire::identity::BackendId;
+use homing_wire::ring::{Command, EvacuationLine, Hash, MemberId, MoveRequest, RingLevel};
+
+/// How often EVACUATE is repeated, and MOVE-FIRST for a login that still waits.
+pub(super) const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
+/// How long an EVACUATE counts. One may be lost, and the next one late.
+const LIFETIME: Duration = Duration::from_secs(3);
+
+/// A user who waits to leave a backend that this proxy flushes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct WaitingUser {
+    pub key: UserKey,
+    pub backend: BackendId,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Evacuation {
+    /// The proxy that flushes the backend: the lowest, if several do.
+    mover: MemberId,
+    expires: Mono,
+}
+
+/// The evacuations of the tier, and the moves that this proxy has requested.
+#[derive(Debug, Default)]
+pub(crate) struct Evacuations {
+    by_backend: BTreeMap<BackendId, Evacuation>,
+    /// The users whose logins have waited here in this interval. Each has an entry in the user table.
+    requested: BTreeSet<UserKey>,
+}
+
+impl Evacuations {
+    /// Tells all proxies that this one flushes `backend`.
+    pub(super) fn announce(&mut self, backend: BackendId, tier: &mut TierState) {
+        self.follow(own_line(backend, None, &tier.mesh), tier);
+    }
+
+    /// A login waits here for the move of its user. Returns the user if this proxy is the one to move it.
+    pub fn request_move<T: Table>(
+        &mut self,
+        key: UserKey,
+        tier: &mut TierState,
+        table: &mut T,
+    ) -> Option<WaitingUser> {
+        let backend = tier.address_of(tier.peek(key, table)?.backend())?;
+        let request = MoveRequest {
+            mover: self.by_backend.get(&backend)?.mover,
+            user: Hash::new(key.hash.0)?,
+        };
+        if !self.requested.insert(key) {
+            return None;
+        }
+        self.follow(own_line(backend, Some(request), &tier.mesh), tier)
+    }
+
+    /// Handles a received EVACUATE or MOVE-FIRST line. Returns a user whom this proxy is asked to move.
+    pub fn received(&mut self, line: EvacuationLine, tier: &mut TierState) -> Option<WaitingUser> {
+        let mesh = &tier.mesh;
+        if mesh.is_home(line.origin, line.turns) || !mesh.may_go_on(line.hops, line.turns) {
+            return None;
+        }
+        self.follow(line, tier)
+    }
+
+    fn follow(&mut self, mut line: EvacuationLine, tier: &mut TierState) -> Option<WaitingUser> {
+        let backend = line.backend;
+        let tag = tier.backends().find(backend)?.tag;
+        match line.request {
+            None => self.renew(backend, line.origin, tier),
+            Some(request) if request.mover == tier.mesh.me() => {
+                let hash = UserHash(request.user.get());
+                let key = UserKey { tag, hash };
+                return Some(WaitingUser { key, backend });
+            }
+            Some(_) => {}
+        }
+        line.hops += 1;
+        let mesh = &mut tier.mesh;
+        let next = mesh.next_in_round(line.origin, &mut line.turns, RingLevel::EVACUATIONS)?;
+        // A storm of logins must not fill a buffer and so break the ring.
+        if mesh.connection(next)?.waiting() < mesh.limits().output_buffer / 2 {
+            mesh.send(next, &Command::Evacuation(line));
+        }
+        None
+    }
+
+    fn renew(&mut self, backend: BackendId, mover: MemberId, tier: &mut TierState) {
+        let now = tier.now().mono;
+        let known = self.by_backend.get(&backend);
+        if known.is_some_and(|known| known.mover < mover && now < known.expires) {
+            return;
+        }
+        let expires = now + LIFETIME;
+        self.by_backend
+            .insert(backend, Evacuation { mover, expires });
+        tier.show_evacuating(backend, true);
+        tier.mesh
+            .timers_mut()
+            .start(Timer::Evacuations, now + REPEAT_INTERVAL);
+    }
+
+    /// Ends the evacuations that nobody has repeated, and has the lookups that still wait ask again.
+    pub fn tick(&mut self, tier: &mut TierState) {
+        let now = tier.now().mono;
+        if !tier.mesh.timers_mut().take_due(Timer::Evacuations, now) {
+            return;
+        }
+        for (backend, _) in self
+            .by_backend
+            .extract_if(.., |_, known| known.expires <= now)
+        {
+            tier.show_evacuating(backend, false);
+        }
+        for key in std::mem::take(&mut self.requested) {
+            tier.mesh.emit(Output::Wake(key));
+        }
+        if !self.by_backend.is_empty() {
+            tier.mesh
+                .timers_mut()
+                .set(Timer::Evacuations, now + REPEAT_INTERVAL);
+        }
+    }
+}
+
+fn own_line(backend: BackendId, request: Option<MoveRequest>, mesh: &Mesh) -> EvacuationLine {
+    EvacuationLine {
+        origin: mesh.me(),
+        turns: 0,
+        hops: 0,
+        backend,
+        request,
+    }
+}

@@ -1,0 +1,156 @@
+//! What a flush does for backends that are down: it announces their evacuation, and moves waiting users first.
+
+use super::{BackendFlush, Flushes, MAX_FLUSHES};
+use crate::ring::commands::evacuations::{Evacuations, REPEAT_INTERVAL, WaitingUser};
+use crate::ring::commands::mover::Mover;
+use crate::ring::commands::replies::Replies;
+use crate::ring::commands::urgent::MAX_URGENT_MOVES;
+use crate::ring::driver::Table;
+use crate::ring::leases::RollOutcome;
+use crate::ring::moves::leaving::{MoveStart, still_on};
+use crate::ring::tier::TierState;
+use crate::ring::timers::Timer;
+use homing_wire::identity::BackendId;
+
+impl Flushes {
+    /// Has a user moved ahead of the others, if a flush is to move that user anyway.
+    pub fn move_first<T: Table>(&mut self, user: WaitingUser, tier: &mut TierState, table: &mut T) {
+        let mut all = self.active.iter_mut().chain(&mut self.deferred);
+        if let Some(flush) = all.find(|flush| flush.evacuates(user.backend, tier))
+            && still_on(user.backend, user.key, tier, table).is_some()
+        {
+            let now = tier.now().mono;
+            flush.urgent.push(user, now);
+            self.pace.restrain_bulk(now);
+        }
+    }
+
+    pub fn roll_call_is_home(&mut self, outcome: &RollOutcome) {
+        self.pace.roll_call_is_home(outcome);
+    }
+
+    /// Ends the deferred flushes whose backend is back, and activates others as far as there is room.
+    pub(super) fn review_deferred(&mut self, replies: &mut Replies, tier: &mut TierState) {
+        let is_void = |flush: &mut BackendFlush| flush.evacuated(tier).next().is_none();
+        for flush in Vec::from_iter(self.deferred.extract_if(.., is_void)) {
+            flush.finish(replies, &mut tier.mesh);
+        }
+        let room = MAX_FLUSHES.saturating_sub(self.active.len());
+        let count = room.min(self.deferred.len());
+        self.active.extend(self.deferred.drain(..count));
+    }
+
+    /// Begins the moves of waiting users, the longest wait first, as far as the limits and the pace allow.
+    pub(super) fn move_waiting_users<T: Table>(&mut self, mover: &mut Mover<'_, T>) {
+        let now = mover.tier.now().mono;
+        // Each pass takes a user from a queue.
+        loop {
+            let all = self.active.iter_mut().chain(&mut self.deferred);
+            let next = all
+                .filter_map(|flush| Some((flush.urgent.oldest()?, flush)))
+                .filter(|(_, flush)| flush.has_room_for_urgent(mover))
+                .min_by_key(|(since, _)| *since);
+            let Some((since, flush)) = next else {
+                return;
+            };
+            let earliest = self.pace.earliest_start(since);
+            if now < earliest {
+                return mover
+                    .tier
+                    .mesh
+                    .timers_mut()
+                    .advance(Timer::Flushes, earliest);
+            }
+            if flush.move_waiting_user(mover) {
+                self.pace.urgent_move_begun(mover.tier);
+            }
+        }
+    }
+
+    /// Whether users wait for the room under a limit, which no other user may take then.
+    pub(super) fn is_room_reserved(&self, tier: &TierState) -> bool {
+        let mut all = self.active.iter().chain(&self.deferred);
+        all.any(|flush| flush.urgent.oldest().is_some() && flush.is_limited(tier))
+    }
+
+    /// Sends EVACUATE where it is due. A flush that moves all its users at once needs none.
+    pub(super) fn announce<T: Table>(
+        &mut self,
+        evacuations: &mut Evacuations,
+        mover: &mut Mover<'_, T>,
+    ) {
+        let now = mover.tier.now().mono;
+        let are_all_behind = !self.deferred.is_empty() || !self.pace.has_room_for_bulk();
+        for flush in self.active.iter_mut().chain(&mut self.deferred) {
+            let is_due = match flush.next_announcement {
+                Some(next) => next <= now,
+                None => are_all_behind || !mover.has_room(flush.max_moves),
+            };
+            if is_due {
+                let backends = Vec::from_iter(flush.evacuated(mover.tier));
+                flush.next_announcement = (!backends.is_empty()).then(|| now + REPEAT_INTERVAL);
+                if !flush.urgent.is_overloaded(now) {
+                    for backend in backends {
+                        evacuations.announce(backend, mover.tier);
+                    }
+                }
+            }
+            if let Some(next) = flush.next_announcement {
+                mover.tier.mesh.timers_mut().advance(Timer::Flushes, next);
+            }
+        }
+    }
+}
+
+impl BackendFlush {
+    /// Whether the users of one of its backends leave without any wait: that is down, and the flush is not graceful.
+    pub(super) fn is_forced_at(&self, backend: BackendId, tier: &TierState) -> bool {
+        self.until.is_none()
+            && tier
+                .backends()
+                .find(backend)
+                .is_some_and(|known| known.down)
+    }
+
+    fn evacuates(&self, backend: BackendId, tier: &TierState) -> bool {
+        self.backends.contains(&backend) && self.is_forced_at(backend, tier)
+    }
+
+    fn evacuated(&self, tier: &TierState) -> impl Iterator<Item = BackendId> {
+        let backends = self.backends.iter().copied();
+        backends.filter(move |&backend| self.is_forced_at(backend, tier))
+    }
+
+    /// Whether `max_moves` binds waiting users too. Thousands of flush scripts would time out in their queue.
+    fn is_limited(&self, tier: &TierState) -> bool {
+        self.has_own_limit || tier.limits().has_move_limit || tier.limits().flush_script
+    }
+
+    fn has_room_for_urgent<T: Table>(&self, mover: &Mover<'_, T>) -> bool {
+        if self.is_limited(mover.tier) {
+            mover.has_room(self.max_moves)
+        } else {
+            mover.moves.exempt() < MAX_URGENT_MOVES
+        }
+    }
+
+    /// Takes the first waiting user. Returns whether a move has begun.
+    fn move_waiting_user<T: Table>(&mut self, mover: &mut Mover<'_, T>) -> bool {
+        let Some(WaitingUser { key, backend }) = self.urgent.pop() else {
+            return false;
+        };
+        // A confirmation would bring the user back. The login asks again.
+        let entry = mover.tier.entry_of(key, mover.table);
+        if entry.is_some_and(|entry| entry.is_weak()) && mover.tier.mesh.right().is_some()
+            || !self.evacuates(backend, mover.tier)
+            || mover.leave(backend, key) != MoveStart::Moves
+        {
+            return false;
+        }
+        self.moved += 1;
+        if !self.is_limited(mover.tier) {
+            mover.moves.exempt_from_limit(key);
+        }
+        true
+    }
+}
