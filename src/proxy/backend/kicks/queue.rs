@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_core::Mono;
+use homing_core::ring::MAX_URGENT_MOVES;
 use homing_mail::doveadm::{UserList, UserMask};
 use homing_os::clock::nanos;
 use homing_wire::identity::BackendId;
@@ -20,8 +21,10 @@ use crate::registry::LiveSession;
 const MAX_WAIT: Duration = Duration::from_secs(5);
 /// The wait is also at most this part of `move_timeout`, since the wait for the backend's close has come before it.
 const MOVE_TIMEOUT_DIVISOR: u32 = 4;
-/// Most users that wait at one backend: a hundred times the default of `director_max_parallel_moves`.
-const MAX_LEAVING_USERS: usize = 10_000;
+/// Most users that wait at one backend: all urgent moves of a failover, and room for those of other commands.
+const MAX_LEAVING_USERS: usize = MAX_URGENT_MOVES + 2000;
+/// While kicks work, a user whose kick is still queued waits up to this many times as long.
+const QUEUED_WAIT_FACTOR: u32 = 3;
 /// With this number of users whose processes survive a kick, the storage hangs. Waiting would only slow down the failover.
 const MAX_STUCK_USERS: usize = 50;
 /// A user who is still listed is kicked again after this time.
@@ -38,6 +41,8 @@ struct LeavingUser {
     /// When the last of them came. Only a later `who` shows that its process is gone.
     since: Mono,
     until: Mono,
+    /// `until` is never put off beyond this.
+    latest: Mono,
     was_kicked: bool,
 }
 
@@ -99,6 +104,7 @@ impl KickQueue {
             sessions: vec![session],
             since: now,
             until: now.after(nanos(wait)),
+            latest: now.after(nanos(QUEUED_WAIT_FACTOR * wait)),
             was_kicked: false,
         };
         self.leaving.insert(mailbox, user);
@@ -143,7 +149,11 @@ impl KickQueue {
         if let Some(sweep) = &mut self.sweep {
             sweep.listed(list, places, now);
         }
-        self.release_settled(list, asked, places);
+        if self.release_settled(list, asked, places) {
+            for user in self.leaving.values_mut().filter(|user| !user.was_kicked) {
+                user.until = user.latest.min(now.after(nanos(MAX_WAIT)));
+            }
+        }
 
         let mut unwanted = BTreeSet::new();
         let mut undecided = 0;
@@ -180,8 +190,10 @@ impl KickQueue {
         self.plan(masks, places, now);
     }
 
-    /// Lets the moves go on whose users have no process at the backend, or live there again.
-    fn release_settled(&mut self, list: &UserList, asked: Mono, places: &Places<'_>) {
+    /// Lets the moves go on whose users have no process at the backend, or live there again. Returns whether a kick
+    /// has worked.
+    fn release_settled(&mut self, list: &UserList, asked: Mono, places: &Places<'_>) -> bool {
+        let mut has_kick_worked = false;
         let listed: BTreeSet<Vec<u8>> = (list.names())
             .filter_map(|name| self.leaving_mailbox(name, places))
             .collect();
@@ -191,6 +203,7 @@ impl KickQueue {
             } else if listed.contains(mailbox) || user.since > asked {
                 return true;
             } else if user.was_kicked {
+                has_kick_worked = true;
                 "was kicked by doveadm, and has no process left"
             } else {
                 "has no process left"
@@ -198,6 +211,7 @@ impl KickQueue {
             self.report.user_settled(mailbox, outcome);
             false
         });
+        has_kick_worked
     }
 
     /// Users whose moves wait come first. Among them, a process that blocks its kick does not starve the others.
