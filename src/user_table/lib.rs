@@ -11,6 +11,7 @@ pub mod outcomes;
 pub mod permit;
 mod prefetch;
 pub mod proven;
+pub mod recall;
 
 use std::io;
 use std::net::IpAddr;
@@ -27,11 +28,10 @@ use homing_core::admission::{Rate, has_room};
 use homing_core::failures::Failures;
 use homing_core::outcomes::Attempt;
 use homing_core::snapshot::{BackendView, Snapshot};
-use homing_core::state::SavedUser;
 use homing_core::users::{
     Entry, Login, Note, Outcome, Refreshed, RemoteUpdate, SHARDS, Shard, StaleSide, shard_of,
 };
-use homing_core::{BackendSlot, Mono, Refusal, TagId, UserHash, UserKey, Via, Wall};
+use homing_core::{BackendSlot, Mono, Refusal, UserHash, UserKey, Via, Wall};
 use homing_os::{clock, known_names};
 use homing_settings::SharedConfig;
 use homing_wire::identity::BackendId;
@@ -375,31 +375,6 @@ impl UserTable {
             }
         }
         is_known
-    }
-
-    /// Users of one backend, as they were saved. Those that are known already stay as they are. Returns how
-    /// many were taken in; anyone who is connected is told about them by and by.
-    pub fn recall(
-        &self,
-        users: &[SavedUser],
-        (tag, backend): (TagId, BackendSlot),
-        now: Wall,
-        snapshot: &Snapshot,
-    ) -> u64 {
-        let mut recalled = 0;
-        for user in users {
-            let hash = user.hash();
-            let key = UserKey { tag, hash };
-            let created = self.with_shard(shard_of(hash), |shard| {
-                shard.recall(key, backend, user.stamp(), now, snapshot, || self.room())
-            });
-            if created && snapshot.tell {
-                self.notes.look_through(shard_of(hash));
-            }
-            recalled += u64::from(created);
-        }
-        self.notes.wake();
-        recalled
     }
 
     /// The others are told about all users that are only remembered, by and by.

@@ -5,6 +5,7 @@ use homing_kit::user_table::{room_for, snapshot_builder};
 use homing_wire::identity::BackendId;
 
 use super::*;
+use homing_core::TagId;
 
 const NOW: u64 = 1_800_000_000;
 const USER: UserKey = UserKey {

@@ -4,5 +4,6 @@ pub mod certificate_expiry;
 pub mod certificate_patterns;
 pub mod settings;
 pub mod tls_records;
+pub mod user_table;
 pub mod verdict;
 pub mod wording;

@@ -18,6 +18,7 @@ use homing_os::{known_names, random};
 use homing_proxy::MailProxy;
 use homing_settings::{Config, TagSettings};
 use homing_user_table::UserTable;
+use homing_user_table::recall::BackendUsers;
 use homing_wire::audit::AuditEntry;
 use homing_wire::ring::{MemberId, RulesLine};
 use homing_wire::upgrade_state::WaitingCommand;
@@ -311,11 +312,12 @@ impl Machine for Driver {
         let user_table = &self.table.user_table;
         let snapshot = Arc::clone(self.ring.snapshot());
         // Before anybody is met: those who start too compare with it what they remember.
-        for (backend, its) in std::mem::take(&mut saved.users) {
-            if let Some(backend) = self.ring.backends().find(backend) {
-                let home = (backend.tag, backend.slot);
-                saved.taken += user_table.recall(&its, home, now.wall, &snapshot);
-            }
+        if !saved.users.is_empty() {
+            let backends = saved.users.drain(..).filter_map(|(id, users)| {
+                let backend = self.ring.backends().find(id)?;
+                Some(BackendUsers::new(backend.tag, backend.slot, users))
+            });
+            saved.taken = user_table.recall(backends.collect(), now.wall, &snapshot);
         }
         match self.ring.recall() {
             Recall::NotYet => return false,

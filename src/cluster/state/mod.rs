@@ -13,6 +13,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use homing_core::state::SavedUser;
 use homing_wire::identity::BackendId;
@@ -33,6 +34,11 @@ pub use records::{UnreadRecords, read_records};
 pub use state_thread::{Setup, StateThread};
 pub use votes::{VoteFile, VoteKeeper};
 pub use write::write_to;
+
+/// What a timeout adds for writing or loading so many users: 2 s for a million, many times what a quiet machine needs.
+pub fn time_for_users(users: u64) -> Duration {
+    Duration::from_micros(users.saturating_mul(2))
+}
 
 /// Users that were saved, until it is known whether they are needed.
 #[derive(Debug)]

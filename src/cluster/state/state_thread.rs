@@ -110,12 +110,12 @@ impl StateThread {
     }
 
     /// Writes nothing while the guard is there, since another process may be about to. `None`: it is writing, and
-    /// not done after ten seconds.
-    pub fn rest(&self) -> Option<Paused> {
+    /// not done after ten seconds and the time for so many `users`.
+    pub fn rest(&self, users: u64) -> Option<Paused> {
         let (message, asked) = pause();
         // A thread that is not there does not write.
         let _ = self.mailbox.send(Message::PauseRequest(message));
-        asked.wait(END_LIMIT)
+        asked.wait(END_LIMIT + super::time_for_users(users))
     }
 
     /// The process ends: writes once more. Waits for that, ten seconds at most.

@@ -124,7 +124,10 @@ impl Encoder {
 
     /// Appends users, which are sorted for that.
     pub fn users(&mut self, users: &mut [Placed], out: &mut Vec<u8>) {
-        users.sort_unstable();
+        // One number is compared without branches. Logins wait for this in an upgrade.
+        users.sort_unstable_by_key(|Placed { backend, user }| {
+            (u128::from(*backend) << 64) | (u128::from(user.hash) << 32) | u128::from(user.stamp)
+        });
         self.users += users.len() as u64;
         for users in users.chunks(SECTION_USERS) {
             section(USERS, out, |out| {

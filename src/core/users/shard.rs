@@ -86,6 +86,11 @@ impl Shard {
         self.table.memory()
     }
 
+    /// Makes room for `more` users, who are about to be added.
+    pub fn reserve(&mut self, more: usize) {
+        self.table.reserve(more);
+    }
+
     /// Users per backend slot; slots beyond the end have none.
     pub fn users_per_backend(&self) -> &[u32] {
         &self.users

@@ -102,6 +102,14 @@ impl Table {
         self.search(key).ok().map(|at| &mut self.slots[at])
     }
 
+    /// Grows at once for `more` entries. A table that grows step by step is always nearly full, and slow to add to.
+    pub fn reserve(&mut self, more: usize) {
+        let len = self.len + more;
+        if len * 8 > self.capacity * 7 {
+            self.resize((len * 5 / 4).max(FIRST_CAPACITY));
+        }
+    }
+
     /// Adds an entry whose key must not be present yet.
     pub fn insert(&mut self, entry: Entry) {
         assert!(!entry.is_empty(), "an entry needs a hash other than 0");
@@ -128,10 +136,6 @@ impl Table {
     /// Removes and returns the entry of `key`.
     pub fn remove(&mut self, key: UserKey) -> Option<Entry> {
         let at = self.search(key).ok()?;
-        Some(self.remove_at(at))
-    }
-
-    fn remove_at(&mut self, at: usize) -> Entry {
         let removed = self.slots[at];
         let mut end = at + 1;
         while !self.slots[end].is_empty() && self.home(self.mix(self.slots[end].key())) < end {
@@ -140,18 +144,25 @@ impl Table {
         self.slots.copy_within(at + 1..end, at);
         self.slots[end - 1] = Entry::EMPTY;
         self.len -= 1;
-        removed
+        Some(removed)
     }
 
     /// Keeps the entries for which `keep` says so, then gives memory back when the table has
     /// become much too large.
     pub fn retain(&mut self, mut keep: impl FnMut(&mut Entry) -> bool) {
-        let mut at = 0;
-        while at < self.slots.len() {
-            if !self.slots[at].is_empty() && !keep(&mut self.slots[at]) {
-                self.remove_at(at);
-            } else {
-                at += 1;
+        // Each entry moves once at most. Removing them one by one would shift a run again for each of its entries.
+        let mut first_gap = None;
+        for at in 0..self.slots.len() {
+            if self.slots[at].is_empty() {
+                first_gap = None;
+            } else if !keep(&mut self.slots[at]) {
+                self.slots[at] = Entry::EMPTY;
+                self.len -= 1;
+                first_gap.get_or_insert(at);
+            } else if let Some(gap) = first_gap {
+                let target = self.home(self.mix(self.slots[at].key())).max(gap);
+                self.slots.swap(target, at);
+                first_gap = (target < at).then_some(target + 1);
             }
         }
         if self.len == 0 {

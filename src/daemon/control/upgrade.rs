@@ -260,8 +260,9 @@ impl Shared {
         let commands = self.ring.waiting_commands().ok_or(UpgradeError::RingBusy)?;
         self.waiting_commands.replace(CommandsToTransfer(commands));
         self.ring.fetch_rules().ok_or(UpgradeError::RingBusy)?;
+        let users = self.lookups.user_table().users();
         let state = match &self.keep {
-            Some(keep) => Some(keep.rest().ok_or(UpgradeError::StateBusy)?),
+            Some(keep) => Some(keep.rest(users).ok_or(UpgradeError::StateBusy)?),
             None => None,
         };
         Ok((operators, state))

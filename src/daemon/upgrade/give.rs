@@ -14,8 +14,9 @@ use nix::sys::socket::{AddressFamily, SockFlag, SockType, socketpair};
 use parking_lot::Mutex;
 
 use super::upgrade_state::Parts;
+use crate::systemd;
 use homing_admin::admin_io::transfer::TransferredOperator;
-use homing_cluster::state::write_to;
+use homing_cluster::state::{time_for_users, write_to};
 use homing_core::Mono;
 use homing_core::state::Head;
 use homing_dovecot::cores::{Cores, Message};
@@ -31,8 +32,8 @@ use homing_wire::wiping::Secret;
 
 /// How long the new process may take until it is ready to take everything: it looks up names of servers.
 const START_LIMIT: Duration = Duration::from_secs(60);
-/// How long logins may stand still at most: less than any client waits for an answer, and systemd's watchdog for
-/// a sign of life.
+/// How long the new process may make no progress while logins stand still: less than any client waits for an answer,
+/// and systemd's watchdog for a sign of life. The time in which it loads the users is added.
 const STILL_LIMIT: Duration = Duration::from_secs(10);
 /// How long a core may take to stop: a turn takes some milliseconds.
 const FREEZE_LIMIT: Duration = Duration::from_secs(2);
@@ -331,7 +332,8 @@ impl NewProcess {
         let head = shown.head.at(clock::wall());
         // A writer wraps what the channel says.
         let fault = |error: io::Error| error.downcast().unwrap_or_else(ChannelError::Io);
-        write_to(&mut pieces, &head, shown.parts.user_table, shown.marks).map_err(fault)?;
+        let users =
+            write_to(&mut pieces, &head, shown.parts.user_table, shown.marks).map_err(fault)?;
         drop(channel);
         let mut all = End::default();
         let cores = shown.cores.into_iter();
@@ -356,6 +358,9 @@ impl NewProcess {
             channel.send(Kind::Permit, &encode(&permit), &[])?;
         }
         channel.send(Kind::End, &encode(&all), &[])?;
+        channel.allow(STILL_LIMIT + time_for_users(users));
+        // Nothing can be done when systemd does not listen.
+        let _ = systemd::notify("WATCHDOG=1");
         channel.expect(Kind::Taken)?;
         Ok(all)
     }
@@ -431,13 +436,14 @@ pub struct TransferredState<'a> {
     pub descriptors: Vec<BorrowedFd<'a>>,
 }
 
-/// The state as frames.
+/// The state as frames. Each one that is sent renews the timeout, so a table of any size gets through.
 struct StateFrames<'a>(&'a mut Channel);
 
 impl Write for StateFrames<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let sent = self.0.send(Kind::State, bytes, &[]);
         sent.map_err(io::Error::other)?;
+        self.0.allow(STILL_LIMIT);
         Ok(bytes.len())
     }
 

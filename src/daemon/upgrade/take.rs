@@ -114,11 +114,13 @@ impl OldProcess {
         let formats = serves_mail(settings).then_some(SESSION_FORMAT);
         self.channel.send(Kind::Willing, formats.as_slice(), &[])?;
         let mut listeners = None;
-        let mut state = Decoder::new(settings.user_table_limit);
+        // A table can exceed `user_table_limit`: when it is full, or after the limit was lowered.
+        let mut state = Decoder::new(u64::MAX);
         let mut relays: Vec<TransferredRelay> = Vec::new();
         let mut seen = End::default();
         loop {
             let frame = self.channel.receive()?;
+            self.channel.allow(COMMIT_TIMEOUT);
             match frame.kind {
                 Kind::Listeners => listeners = Some(Descriptors::of(frame)?),
                 Kind::State => state.feed(&frame.payload).map_err(unusable)?,

@@ -35,6 +35,22 @@ fn the_state_on_the_disk_is_that_of_the_process_that_serves() {
     assert!(said.contains(", 2 users\n"), "{said}{log}");
 }
 
+#[test]
+fn a_table_beyond_its_limit_is_transferred_whole() {
+    let mut line = Line::start(Site::new());
+    EchoAuth::spawn(&line.site.path("auth-login"), false);
+    let mut client = Peer::login(&line.login());
+    let mut backend_of =
+        |user: u32| host(&client.ask(1, &format!("user=u{user}|proxy"))).map(str::to_owned);
+    let before = Vec::from_iter((0..1000).map(&mut backend_of));
+    assert!(before.iter().all(Option::is_some));
+    line.site.change("user_table_limit", "10");
+    line.site.write();
+    line.upgrade();
+    assert_eq!(backend_of(1000), None, "the limit holds for new users");
+    assert_eq!(Vec::from_iter((0..1000).map(backend_of)), before);
+}
+
 /// What operators have changed stays, as do the weights that they have given.
 #[test]
 fn backends_stay_as_operators_have_made_them() {
