@@ -29,7 +29,7 @@ use homing_core::failures::Failures;
 use homing_core::outcomes::Attempt;
 use homing_core::snapshot::{BackendView, Snapshot};
 use homing_core::users::{
-    Entry, Login, Note, Outcome, Refreshed, RemoteUpdate, SHARDS, Shard, StaleSide, shard_of,
+    Entry, Home, Login, Note, Outcome, Refreshed, RemoteUpdate, SHARDS, Shard, StaleSide, shard_of,
 };
 use homing_core::{BackendSlot, Mono, Refusal, UserHash, UserKey, Via, Wall};
 use homing_os::{clock, known_names};
@@ -276,6 +276,24 @@ impl UserTable {
     pub fn peek(&self, key: UserKey, now: Wall, snapshot: &Snapshot) -> Option<Entry> {
         let shard = self.shards[shard_of(key.hash)].lock();
         shard.peek(key, now, snapshot).copied()
+    }
+
+    /// Where a user lives, or would live. Writes nothing.
+    #[inline]
+    pub fn find_home(&self, key: UserKey, now: Wall, snapshot: &Snapshot) -> Home {
+        self.shards[shard_of(key.hash)]
+            .lock()
+            .find_home(key, now, snapshot)
+    }
+
+    /// A login waits for [`UserTable::find_home`]. If this proxy is joining and lacks the user, the ring is asked.
+    pub fn ask_for_home(&self, key: UserKey, now: Wall, snapshot: &Snapshot) {
+        if self.with_shard(shard_of(key.hash), |shard| {
+            shard.begin_peek(key, now, snapshot)
+        }) {
+            self.notes.put(key);
+            self.notes.wake();
+        }
     }
 
     /// Shows the users of one shard after another that have not expired. Each is copied first, so that

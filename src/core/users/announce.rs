@@ -16,6 +16,8 @@ pub enum Announce {
     Ask,
     /// MOVE-FIRST: a login waits for the user's move.
     MoveFirst,
+    /// Another proxy must be asked, and must not enter the user.
+    Peek,
     /// USER, as the user is stored.
     User(Entry),
     /// USER-WEAK: the user was marked as weak, and waits for this line to come home.
@@ -26,6 +28,9 @@ impl Shard {
     /// A serving core has noted something about a user: it is new, was refreshed, or needs a confirmation. The present
     /// state is announced, not that of the first note. So this answers all notes up to now.
     pub fn announce(&mut self, key: UserKey, now: Wall, snapshot: &Snapshot) -> Announce {
+        if self.peeks.take_note(key) && self.peek(key, now, snapshot).is_none() {
+            return Announce::Peek;
+        }
         // A note that marks nothing is one of a lookup that waits.
         let waits = !self.take_note(key);
         if waits

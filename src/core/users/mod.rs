@@ -14,11 +14,13 @@
 //! | `announce` | what the ring announces about a user |
 //! | `moving` | a user who is moved, or whose sessions are being ended |
 //! | `claims` | logins through Homing's own proxy, before and after the password |
+//! | `peeks` | such logins at a proxy that does not have all users yet |
 
 mod announce;
 mod claims;
 mod entry;
 mod moving;
+mod peeks;
 mod remote_update;
 mod shard;
 mod table;

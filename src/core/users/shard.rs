@@ -1,6 +1,7 @@
 //! One shard of the user table, and what happens to an entry when its user logs in, is kept alive
 //! by a session, or grows old.
 
+use super::peeks::Peeks;
 use super::{Entry, Table, awaits_move};
 use crate::placement_rules::RulesGate;
 use crate::snapshot::Snapshot;
@@ -12,6 +13,7 @@ pub struct Shard {
     pub(super) table: Table,
     /// Users on each backend slot; grows to the highest slot used.
     users: Vec<u32>,
+    pub(super) peeks: Peeks,
 }
 
 /// The answer to a lookup.
@@ -68,6 +70,7 @@ impl Shard {
         Shard {
             table: Table::new(seed),
             users: Vec::new(),
+            peeks: Peeks::default(),
         }
     }
 
@@ -253,6 +256,7 @@ impl Shard {
         snapshot: &Snapshot,
         mut overdue: impl FnMut(UserKey),
     ) -> usize {
+        self.peeks.expire(now);
         let before = self.table.len();
         let users = &mut self.users;
         self.table.retain(|entry| {

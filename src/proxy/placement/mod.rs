@@ -166,11 +166,15 @@ impl Placement {
         general.own(backend, self.snapshot.load())
     }
 
-    /// Where a user lives, or would live. Writes nothing.
+    /// Where a user lives, or would live. Enters no user. A joining proxy asks the ring, for a later call.
     pub fn peek(&mut self, key: UserKey) -> UserBackend {
         match self.places().home(key) {
             Home::At(backend) => UserBackend::At(backend),
-            Home::Wait(_) => UserBackend::Moving,
+            Home::Wait(_) => {
+                self.user_table
+                    .ask_for_home(key, clock::wall(), self.snapshot.load());
+                UserBackend::Moving
+            }
             Home::Nowhere => UserBackend::Nowhere,
         }
     }
@@ -184,8 +188,7 @@ impl Placement {
             return Some(Reason::Refused(Refusal::NoSuchTag));
         };
         let snapshot = self.snapshot.load();
-        let known = self.user_table.peek(key, clock::wall(), snapshot);
-        match Home::of(known.as_ref(), key, snapshot) {
+        match self.user_table.find_home(key, clock::wall(), snapshot) {
             Home::At(_) => None,
             Home::Wait(reason) => Some(Reason::TimedOut(reason)),
             Home::Nowhere => Some(Reason::TimedOut(DelayReason::NoBackend)),

@@ -34,6 +34,9 @@ impl Places for UserPlaces<'_> {
             self.user_table.request_move(key);
             return Home::Wait(DelayReason::Killing);
         }
+        if known.is_none() && snapshot.asks {
+            return self.user_table.find_home(key, clock::wall(), snapshot);
+        }
         Home::of(known.as_ref(), key, snapshot)
     }
 

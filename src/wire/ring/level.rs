@@ -50,6 +50,8 @@ impl RingLevel {
     pub const HOME_RECORDS: Self = Self::V12;
     /// EVACUATE and MOVE-FIRST.
     pub const EVACUATIONS: Self = Self::V16;
+    /// PEEK and UNPLACED.
+    pub const PEEK: Self = Self::V16;
     /// RULES.
     pub const RULES: Self = Self::V16;
     /// ROLL from left to left, for the extension of a lease.

@@ -154,6 +154,20 @@ pub enum Command<'a> {
         /// Proxy tag; empty for none.
         tag: Cow<'a, [u8]>,
     },
+    /// `PEEK`: as `ASK`, for a name that no backend has accepted yet. It enters no user. USER or UNPLACED is the answer.
+    Peek {
+        /// User hash.
+        hash: Hash,
+        /// Proxy tag; empty for none.
+        tag: Cow<'a, [u8]>,
+    },
+    /// `UNPLACED`: the ring does not know the user of a `PEEK`.
+    Unplaced {
+        /// User hash.
+        hash: Hash,
+        /// The backend that the user would get.
+        backend: BackendId,
+    },
     /// Asks whether the peer is alive.
     Ping(Option<Load>),
     /// Answers a PING.

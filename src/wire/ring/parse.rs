@@ -259,6 +259,20 @@ fn between_homing<'a>(word: &[u8], rest: Option<&'a [u8]>) -> Result<Command<'a>
                 tag: fields.string(),
             }
         }
+        b"PEEK" => {
+            let mut fields = Fields::new("PEEK", rest).at_least(2)?;
+            Command::Peek {
+                hash: fields.hash()?,
+                tag: fields.string(),
+            }
+        }
+        b"UNPLACED" => {
+            let mut fields = Fields::new("UNPLACED", rest).at_least(2)?;
+            Command::Unplaced {
+                hash: fields.hash()?,
+                backend: fields.backend("host")?,
+            }
+        }
         b"SETTINGS" => {
             let mut fields = Fields::new("SETTINGS", rest).at_least(3)?;
             Command::Settings(Settings {

@@ -54,6 +54,7 @@ impl Command<'_> {
             | Command::Ordered { .. }
             | Command::Drain(_)
             | Command::Settings(_) => RingLevel::STAMPS,
+            Command::Peek { .. } | Command::Unplaced { .. } => RingLevel::PEEK,
             Command::Quiet { test, .. } => test.level(),
             Command::NotAsked { .. } => RingLevel::QUIET,
             Command::Moved(_) | Command::Roll(_) | Command::Via(_) => RingLevel::ROLL,
@@ -114,10 +115,12 @@ impl Command<'_> {
             Command::HandUsers(users) => push_users(b"UU", users, out),
             Command::Users(users) => push_users(b"USERS", users, out),
             Command::Done => word(b"DONE", out),
-            Command::Ask { hash, tag } => {
-                word(b"ASK", out);
+            Command::Ask { hash, tag } => push_question(b"ASK", *hash, tag, out),
+            Command::Peek { hash, tag } => push_question(b"PEEK", *hash, tag, out),
+            Command::Unplaced { hash, backend } => {
+                word(b"UNPLACED", out);
                 push_field(hash.get(), out);
-                push_text(tag, out);
+                address(backend.released_form(), out);
             }
             Command::Ping(load) => push_load(b"PING", *load, out),
             Command::Pong(load) => push_load(b"PONG", *load, out),
@@ -369,6 +372,12 @@ fn push_quiet(
     for hash in users {
         push_field(hash.get(), out);
     }
+}
+
+fn push_question(name: &[u8], hash: super::Hash, tag: &[u8], out: &mut Vec<u8>) {
+    word(name, out);
+    push_field(hash.get(), out);
+    push_text(tag, out);
 }
 
 fn push_not_asked(proxy: MemberId, count: u32, by: MemberId, out: &mut Vec<u8>) {

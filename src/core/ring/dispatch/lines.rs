@@ -12,7 +12,7 @@ use crate::ring::mesh::flood::{IDLE_LINE, price_of_broadcast, senders_share};
 use crate::ring::moves::MoveLine;
 use crate::ring::records::home_sync;
 use crate::ring::tier::settings;
-use crate::ring::users::{LineContext, UserLines, WeakLine};
+use crate::ring::users::{LineContext, UserLines, WeakLine, peeks};
 use crate::{UserHash, Wall};
 use homing_wire::ring::{
     Broadcast, Command, Line, MAX_LINE, Origin, Received, RingError, RingLevel, parse,
@@ -173,6 +173,10 @@ impl Ring {
             }
 
             Command::Ask { hash, tag } => self.users.ask_received(hash, &tag, tier, table),
+            Command::Peek { hash, tag } => peeks::answer(id, hash, &tag, tier, table),
+            Command::Unplaced { hash, backend } => {
+                peeks::unplaced_received(id, hash, backend, tier, table)
+            }
             Command::Moved(moved) => self.moves.moved_received(id, moved, tier, table),
             Command::UserKilled(hash) => self.moves.killed_received(hash, tier, table),
             Command::Drain(drain) => tier.drain_received(id, &drain),

@@ -3,7 +3,7 @@
 //! A proxy that is still being sent all users serves already. It asks for those that it does not know
 //! (docs/protocol/ring.md, between Homing proxies).
 
-use super::{AHEAD, UserLines};
+use super::{AHEAD, UserLines, peeks};
 use crate::ring::driver::{Output, Table};
 use crate::ring::tier::TierState;
 use crate::users::{Announce, Decision, Entry, shard_of};
@@ -47,6 +47,7 @@ impl UserLines {
             Announce::Settled => tier.mesh.emit(Output::Wake(key)),
             Announce::Ask => tier.ask_informant(key),
             Announce::MoveFirst => self.awaiting_move.push(key),
+            Announce::Peek => peeks::ask(key, tier),
             Announce::User(entry) => tier.announce_user(&entry, None),
             Announce::Weak(entry) => self.confirming.ask(&entry, tier),
         }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `source` | whose memory counts: ours, or that of a line's sender |
 //! | `asking` | notes of the serving cores, and users that a joining proxy does not know yet |
+//! | `peeks` | where a joining proxy sends a password, before it has all users |
 //! | `confirming` | users near their expiry |
 //! | `feed` | our users for a proxy that joins |
 
@@ -27,6 +28,7 @@ use homing_wire::ring::{
 mod asking;
 mod confirming;
 mod feed;
+pub(crate) mod peeks;
 mod source;
 
 use confirming::Confirming;

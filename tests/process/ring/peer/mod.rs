@@ -5,6 +5,7 @@ mod bad;
 #[cfg(feature = "interop")]
 mod interop;
 mod neighbour;
+mod peeks;
 mod tls;
 
 use std::time::{Duration, SystemTime};
