@@ -14,6 +14,7 @@
 //! | [`context`] | from a command to what the ring is asked |
 //! | [`response`] | what a proxy answers, as a value and as lines |
 //! | [`ring_report`] | what all proxies say to one question |
+//! | [`answer_encoding`] | how their answers are compressed |
 //! | [`tier`] | the traffic, events, configuration and traces of all proxies |
 //! | [`verdict`] | whether the users of the tier are served |
 //! | [`process`] | reloads and upgrades |
@@ -40,6 +41,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod answer_encoding;
 pub mod attacks;
 pub mod command_line;
 pub mod context;

@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::answer_encoding::AnswerEncoding;
 use crate::homes::RingHomes;
 use crate::requests::{ApiError, ApiResult, Completed, RingSessions, RingWhy};
 use crate::ring_report::{Answers, proxy_name};
@@ -86,7 +87,11 @@ fn failback_error(tag: &[u8], error: &RequestError) -> ApiError {
 #[derive(Debug, Serialize, Deserialize)]
 pub enum EvidenceQuery {
     /// Asks for a proxy's part in the verdict.
-    Evidence {},
+    Evidence {
+        /// The form in which the asker wants the answers.
+        #[serde(default)]
+        encoding: AnswerEncoding,
+    },
 }
 
 /// A request that every proxy of the ring answers. Proxies accept no other requests from each other.

@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::answer_encoding::decode;
 use crate::homes::{HomesReport, ProxyHomes};
 use crate::released;
 use crate::verdict::{TierEvidence, UnknownProxy};
@@ -225,7 +226,8 @@ impl Answers {
         *next = next.saturating_add(1);
         bytes.extend_from_slice(&part.bytes);
         if part.is_last {
-            *progress = Progress::Over(Ok(std::mem::take(bytes)));
+            let json = decode(std::mem::take(bytes), MAX_REPORT_BYTES);
+            *progress = Progress::Over(json.ok_or(NoAnswer::Invalid));
         }
     }
 

@@ -1,5 +1,6 @@
 //! The libraries through their public interfaces, in memory.
 
+pub mod answer_encoding;
 pub mod certificate_expiry;
 pub mod certificate_patterns;
 pub mod settings;

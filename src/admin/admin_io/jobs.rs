@@ -8,6 +8,7 @@ use std::sync::Arc;
 use super::admin_thread::Message;
 use super::setup::{Configured, Count, Setup};
 use crate::DaemonHandles;
+use homing_api::answer_encoding::AnswerEncoding;
 use homing_api::{UserList, Whose, rows};
 use homing_cluster::messages::ring;
 use homing_core::ring::Ticket;
@@ -170,6 +171,7 @@ impl Jobs {
     pub(super) fn report_to_ring<T: serde::Serialize + 'static>(
         &self,
         query: QueryId,
+        encoding: AnswerEncoding,
         make: fn(&DaemonHandles) -> T,
     ) {
         if Arc::strong_count(&self.reporters) > REPORTS_MAX {
@@ -180,7 +182,7 @@ impl Jobs {
             let report = serde_json::json!(make(&daemon)).to_string();
             daemon
                 .ring
-                .send(ring::Message::AnswerQuery(query, report.into_bytes()));
+                .send(ring::Message::AnswerQuery(query, encoding.encode(report)));
             drop(reporter);
         });
         if let Err(error) = spawned {

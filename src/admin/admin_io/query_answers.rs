@@ -5,6 +5,7 @@ use serde_json::json;
 use super::jobs::Jobs;
 use super::setup::Setup;
 use super::{evidence, homes_query, proxy_report};
+use homing_api::answer_encoding::AnswerEncoding;
 use homing_api::outcome::{EvidenceQuery, RingQuery};
 use homing_api::requests::{RingSessions, RingWhy};
 use homing_api::ring_report::{MAX_SESSIONS, RingReport};
@@ -23,8 +24,8 @@ const MAX_DELIVERIES: usize = 20;
 
 /// Sends the answer of this proxy, `me`, to the ring thread. An unknown question gets an empty answer.
 pub(super) fn answer(setup: &Setup, jobs: &Jobs, query: &Query, me: MemberId) {
-    if serde_json::from_slice::<EvidenceQuery>(&query.question).is_ok() {
-        return jobs.report_to_ring(query.id, evidence::gather);
+    if let Ok(EvidenceQuery::Evidence { encoding }) = serde_json::from_slice(&query.question) {
+        return jobs.report_to_ring(query.id, encoding, evidence::gather);
     }
     let is_own = query.id.asker == me;
     let answer = match serde_json::from_slice::<RingQuery>(&query.question) {
@@ -33,7 +34,9 @@ pub(super) fn answer(setup: &Setup, jobs: &Jobs, query: &Query, me: MemberId) {
         Ok(RingQuery::Sessions(request)) => json!(sessions_report(setup, &request, me)).to_string(),
         Ok(RingQuery::Why(request)) => json!(failures_report(setup, &request, me)).to_string(),
         Ok(RingQuery::Homes(request)) => return homes_query::answer(setup, query.id, request),
-        Ok(RingQuery::Tier(_)) => return jobs.report_to_ring(query.id, proxy_report::make),
+        Ok(RingQuery::Tier(_)) => {
+            return jobs.report_to_ring(query.id, AnswerEncoding::Plain, proxy_report::make);
+        }
         Ok(RingQuery::Events(_)) => {
             let (events, _) = setup.daemon.ring_history.lock().events(0);
             json!(TierEvent::of_proxy(events)).to_string()

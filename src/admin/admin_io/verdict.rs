@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::AdminIo;
 use super::ring_queries::Purpose;
 use homing_api::Response;
+use homing_api::answer_encoding::AnswerEncoding;
 use homing_api::outcome::EvidenceQuery;
 use homing_api::requests::ApiError;
 use homing_api::ring_report::{Answers, NoAnswer};
@@ -48,7 +49,8 @@ impl AdminIo {
     fn ask_for_evidence(&mut self) {
         if self.verdict_callers.is_none() {
             self.verdict_callers = Some(Vec::new());
-            let question = serde_json::json!(EvidenceQuery::Evidence {}).to_string();
+            let encoding = AnswerEncoding::Zlib;
+            let question = serde_json::json!(EvidenceQuery::Evidence { encoding }).to_string();
             self.send_query(Purpose::Verdict, question.into_bytes());
         }
     }

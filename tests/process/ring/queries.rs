@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use crate::process::rig::stage::{http, list};
+use crate::process::rig::stage::{http, list, metric};
 use homing_kit::e2e::backend_address;
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::{wait_for, wait_until};
@@ -197,4 +197,24 @@ fn the_log_of_another_proxy_names_the_cause_of_each_kick() {
         "flush",
         &format!(", new backend {}", tier.backend(0)),
     );
+}
+
+/// As plain JSON the answer has 70 bytes for each backend.
+#[test]
+fn a_verdict_costs_the_ring_a_few_bytes_for_each_backend() {
+    let builder = Tier::builder().proxies(2).imap_backends(1);
+    let [first, last] = [11, 210].map(|host| builder.site().address(host));
+    let tier = builder
+        .set("director_mail_servers", &format!("\"{first}-{last}\""))
+        .start();
+    tier.wait_for_neighbours();
+    let site = &tier.proxies[0].site;
+    let received = || metric(site, "homing_ring_connection_received_bytes_total");
+    wait_until("a new verdict costs less than 20 bytes a backend", || {
+        let before = received();
+        // A younger verdict is used again.
+        std::thread::sleep(std::time::Duration::from_millis(1100));
+        let verdict = get(&tier, "/api/v1/verdict");
+        verdict["unknown_proxies"] == json!([]) && (1.0..4000.0).contains(&(received() - before))
+    });
 }
