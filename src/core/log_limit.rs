@@ -3,7 +3,7 @@
 use crate::Mono;
 use crate::words::counted;
 
-/// The target of the lines about operators' commands and traces. They are logged at every `log_level`.
+/// The target of the lines about operators' commands, traces and dropped lines. They are logged at every `log_level`.
 pub const AUDIT: &str = "homing_audit";
 
 const SECOND: u64 = 1_000_000_000;

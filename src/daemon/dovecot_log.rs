@@ -16,6 +16,7 @@ use tracing_subscriber::fmt::format::{FormatEvent, FormatFields, Writer};
 use tracing_subscriber::fmt::{FmtContext, MakeWriter};
 use tracing_subscriber::registry::LookupSpan;
 
+use crate::log_queue::DROPPED;
 use homing_os::io::wait;
 use homing_wire::log::{DEBUG, ERROR, FATAL, INFO, WARNING, dovecot_line};
 use homing_wire::words::counted;
@@ -95,11 +96,13 @@ impl<F: AsFd> LogPipe<F> {
             );
             if !self.put(&dovecot_line(WARNING, self.pid, &note)) {
                 self.lost.fetch_add(lost + 1, Ordering::Relaxed);
+                DROPPED.add(1);
                 return;
             }
         }
         if !self.put(&dovecot_line(level, self.pid, text)) {
             self.lost.fetch_add(1, Ordering::Relaxed);
+            DROPPED.add(1);
         }
     }
 

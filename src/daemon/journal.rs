@@ -39,7 +39,7 @@ pub struct JournalLayer(pub LogQueue);
 
 impl<S: Subscriber> Layer<S> for JournalLayer {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        self.0.put(datagram(event));
+        self.0.put(datagram(event), event.metadata().target());
     }
 }
 

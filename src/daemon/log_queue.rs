@@ -12,15 +12,20 @@ use crossbeam::queue::ArrayQueue;
 use nix::errno::Errno;
 use nix::poll::{PollFlags, PollTimeout};
 use nix::sys::signal::{SigSet, SigmaskHow};
+use tracing::Metadata;
 use tracing_subscriber::fmt::MakeWriter;
 
+use homing_core::log_limit::AUDIT;
 use homing_os::io::wait;
+use homing_os::metrics::Counter;
 use homing_os::threads::{self, Cpus};
 use homing_wire::log::harmless;
 use homing_wire::words::counted;
 
-/// Lines that may wait: some minutes of a busy proxy, a few megabytes.
+/// Lines that may wait: those of 4,000 logins, a few megabytes.
 const ROOM: usize = 8192;
+/// Further room for operators' commands, which logins must not crowd out: one for each backend of a large tier.
+const AUDIT_ROOM: usize = 1024;
 /// While the thread rests, nobody who logs has to wake it, and it writes what has come as one.
 const PAUSE: Duration = Duration::from_millis(5);
 /// This many bytes go into a pipe in one piece, no matter who else writes there (PIPE_BUF).
@@ -29,6 +34,27 @@ pub const PIPE_ROOM: usize = 4096;
 const USUAL_LINE: usize = 320;
 /// Written lines whose memory is kept for the next ones. An allocator is slow with what another thread has freed.
 const SPARE_LINES: usize = 512;
+
+/// Every line that was made and not written.
+pub(crate) static DROPPED: Counter = Counter::new(
+    "homing_log_lines_dropped",
+    "Log lines dropped because the output was blocked or has failed.",
+);
+
+/// What has found the queue full, or could not be written.
+#[derive(Debug)]
+struct Overflow {
+    audit_lines: ArrayQueue<Vec<u8>>,
+    /// Dropped lines that the log has not reported yet.
+    lost: AtomicU64,
+}
+
+impl Overflow {
+    fn count_lost(&self, lines: u64) {
+        self.lost.fetch_add(lines, Ordering::Relaxed);
+        DROPPED.add(lines);
+    }
+}
 
 enum Item {
     Line(Vec<u8>),
@@ -40,7 +66,7 @@ enum Item {
 #[derive(Clone, Debug)]
 pub struct LogQueue {
     sender: Sender<Item>,
-    lost: Arc<AtomicU64>,
+    overflow: Arc<Overflow>,
     spares: Arc<ArrayQueue<String>>,
 }
 
@@ -55,18 +81,23 @@ impl LogQueue {
         write: impl FnMut(&[u8]) -> io::Result<()> + Send + 'static,
     ) -> io::Result<LogQueue> {
         let (sender, receiver) = bounded(ROOM);
-        let lost = Arc::new(AtomicU64::new(0));
+        DROPPED.publish();
+        let overflow = Arc::new(Overflow {
+            audit_lines: ArrayQueue::new(AUDIT_ROOM),
+            lost: AtomicU64::new(0),
+        });
         let spares = Arc::new(ArrayQueue::new(SPARE_LINES));
         let queue = LogQueue {
             sender,
-            lost: Arc::clone(&lost),
+            overflow: Arc::clone(&overflow),
             spares: Arc::clone(&spares),
         };
         let output = Output {
             waiting: Vec::new(),
             count: 0,
             at_once,
-            lost,
+            is_failing: false,
+            overflow,
             spares,
             write,
         };
@@ -77,10 +108,13 @@ impl LogQueue {
         started.map(|_| queue)
     }
 
-    /// Puts a line into the queue, or counts it as lost.
-    pub fn put(&self, line: Vec<u8>) {
-        if self.sender.try_send(Item::Line(line)).is_err() {
-            self.lost.fetch_add(1, Ordering::Relaxed);
+    /// Puts a line into the queue, or counts it as lost. `target` is that of its event.
+    pub fn put(&self, line: Vec<u8>, target: &str) {
+        if let Err(full) = self.sender.try_send(Item::Line(line))
+            && let Item::Line(line) = full.into_inner()
+            && (target != AUDIT || self.overflow.audit_lines.push(line).is_err())
+        {
+            self.overflow.count_lost(1);
         }
     }
 
@@ -91,13 +125,14 @@ impl LogQueue {
     }
 
     /// As [`LogQueue::put`], with control characters escaped. `line` ends with LF.
-    pub fn put_text(&self, line: String) {
+    pub fn put_text(&self, line: String, target: &str) {
         let is_other = |any, byte: u8| any | !matches!(byte, b' '..=b'~');
         let text = line.strip_suffix('\n').unwrap_or(&line);
         let is_printable = !text.bytes().fold(false, is_other);
-        match is_printable {
-            true => self.put(line.into_bytes()),
-            false => self.put(harmless(line.as_bytes())),
+        if is_printable {
+            self.put(line.into_bytes(), target);
+        } else {
+            self.put(harmless(line.as_bytes()), target);
         }
     }
 
@@ -115,7 +150,9 @@ struct Output<W> {
     /// Lines that wait.
     count: u64,
     at_once: usize,
-    lost: Arc<AtomicU64>,
+    /// The last write has failed.
+    is_failing: bool,
+    overflow: Arc<Overflow>,
     spares: Arc<ArrayQueue<String>>,
     write: W,
 }
@@ -124,31 +161,37 @@ impl<W: FnMut(&[u8]) -> io::Result<()>> Output<W> {
     fn run(mut self, items: &Receiver<Item>) {
         for item in items {
             self.take(item);
-            items.try_iter().for_each(|item| self.take(item));
-            self.write();
+            // Bounded, since the queue never empties while the output is too slow.
+            items.try_iter().take(ROOM).for_each(|item| self.take(item));
+            self.finish_batch();
             if items.len() < ROOM / 2 {
-                // There must be room for saying it.
-                self.tell_of_losses();
+                std::thread::sleep(PAUSE);
             }
-            std::thread::sleep(PAUSE);
         }
     }
 
-    fn tell_of_losses(&self) {
-        match self.lost.swap(0, Ordering::Relaxed) {
-            0 => {}
-            lost => tracing::error!(
-                "dropped {lost}: the output is blocked",
-                lost = counted(lost, "log line")
-            ),
+    fn finish_batch(&mut self) {
+        for _ in 0..self.overflow.audit_lines.len() {
+            if let Some(line) = self.overflow.audit_lines.pop() {
+                self.take(Item::Line(line));
+            }
+        }
+        self.write();
+        // The report would be lost too, and its number with it.
+        if self.is_failing {
+            return;
+        }
+        let lost = self.overflow.lost.swap(0, Ordering::Relaxed);
+        if lost > 0 {
+            let lost = counted(lost, "log line");
+            tracing::error!(target: AUDIT, "dropped {lost}: the output is blocked");
         }
     }
 
     fn take(&mut self, item: Item) {
         match item {
             Item::Flush(sender) => {
-                self.write();
-                self.tell_of_losses();
+                self.finish_batch();
                 // Nobody waits any more.
                 let _ = sender.try_send(());
             }
@@ -173,8 +216,12 @@ impl<W: FnMut(&[u8]) -> io::Result<()>> Output<W> {
     }
 
     fn write(&mut self) {
-        if self.count > 0 && (self.write)(&self.waiting).is_err() {
-            self.lost.fetch_add(self.count, Ordering::Relaxed);
+        if self.count == 0 {
+            return;
+        }
+        self.is_failing = (self.write)(&self.waiting).is_err();
+        if self.is_failing {
+            self.overflow.count_lost(self.count);
         }
         self.waiting.clear();
         self.count = 0;
@@ -202,12 +249,16 @@ pub fn write_to(fd: impl AsFd, mut line: &[u8]) -> io::Result<()> {
 
 /// The writer of one event.
 #[derive(Debug)]
-pub struct Entry<'a>(&'a LogQueue);
+pub struct Entry<'a> {
+    queue: &'a LogQueue,
+    is_audit: bool,
+}
 
 impl io::Write for Entry<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         // The subscriber formats into a buffer of its own and hands over whole events.
-        self.0.put(harmless(bytes));
+        let target = if self.is_audit { AUDIT } else { "" };
+        self.queue.put(harmless(bytes), target);
         Ok(bytes.len())
     }
 
@@ -220,7 +271,17 @@ impl<'a> MakeWriter<'a> for LogQueue {
     type Writer = Entry<'a>;
 
     fn make_writer(&'a self) -> Entry<'a> {
-        Entry(self)
+        Entry {
+            queue: self,
+            is_audit: false,
+        }
+    }
+
+    fn make_writer_for(&'a self, event: &Metadata<'_>) -> Entry<'a> {
+        Entry {
+            queue: self,
+            is_audit: event.target() == AUDIT,
+        }
     }
 }
 
@@ -241,15 +302,19 @@ mod tests {
         })
         .unwrap();
         for n in 0..2 * ROOM {
-            queue.put(n.to_string().into_bytes());
+            queue.put(n.to_string().into_bytes(), "");
         }
-        let lost = queue.lost.load(Ordering::Relaxed);
+        let lost = queue.overflow.lost.load(Ordering::Relaxed);
         assert!((ROOM as u64 - 1..=ROOM as u64).contains(&lost), "{lost}");
         assert!(!queue.flush(Duration::from_millis(1)));
         drop(go);
         assert!(queue.flush(SOON));
         assert_eq!(written.iter().take(2).collect::<Vec<_>>(), [b"0", b"1"]);
-        assert_eq!(queue.lost.load(Ordering::Relaxed), 0, "it was told about");
+        assert_eq!(
+            queue.overflow.lost.load(Ordering::Relaxed),
+            0,
+            "it was told about"
+        );
     }
 
     #[test]
@@ -262,7 +327,7 @@ mod tests {
         })
         .unwrap();
         for line in ["one\n", "two\n", "three\n", "a long line\n", "end\n"] {
-            queue.put(line.into());
+            queue.put(line.into(), "");
         }
         drop(go);
         assert!(queue.flush(SOON));

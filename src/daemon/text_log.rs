@@ -42,7 +42,7 @@ impl<S: Subscriber> Layer<S> for TextLayer {
         });
         event.record(&mut Fields(&mut line));
         line.push('\n');
-        self.queue.put_text(line);
+        self.queue.put_text(line, event.metadata().target());
     }
 }
 

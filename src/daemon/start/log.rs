@@ -44,7 +44,10 @@ fn parse(filter: &str) -> Targets {
 
 /// Waits for the last lines, a moment at most. `false`: nobody takes them, nor whatever else is written there.
 pub fn flush() -> bool {
-    QUEUE.get().is_none_or(|queue| queue.flush(LAST_LINES))
+    // The first flush may log that lines were dropped.
+    QUEUE
+        .get()
+        .is_none_or(|queue| (0..2).all(|_| queue.flush(LAST_LINES)))
 }
 
 /// Lines go to `write` from now on, on a thread of its own. Those before a panic are written before it is reported.

@@ -4,6 +4,7 @@ use std::os::unix::net::UnixStream;
 
 use nix::sys::signal::Signal;
 
+use crate::process::rig::stage::metric;
 use homing_kit::standalone::homing::{end_with_us, run, wait_end};
 use homing_kit::standalone::peer::HELLO;
 use homing_kit::standalone::{EchoAuth, Peer, Site, listen, wait_until};
@@ -92,6 +93,47 @@ fn a_log_that_nobody_reads_holds_up_nobody() {
     nix::sys::signal::kill(pid, Signal::SIGTERM).unwrap();
     assert!(wait_end(&mut child).success());
     drop(unread);
+}
+
+#[test]
+fn a_blocked_log_counts_what_it_drops_and_keeps_commands() {
+    let site = Site::new()
+        .arg("--cores=1")
+        .listen_unix("admin", "admin")
+        .listen_unix("http", "http");
+    site.write();
+    EchoAuth::spawn(&site.path("auth-login"), false);
+    let (mut unread, output) = std::io::pipe().unwrap();
+    let mut command = site.command();
+    end_with_us(&mut command);
+    let mut child = command.stderr(output).spawn().unwrap();
+    for name in ["login-socket", "admin", "http"] {
+        wait_until("it listens", || {
+            UnixStream::connect(site.path(name)).is_ok()
+        });
+    }
+    let dropped = || metric(&site, "homing_log_lines_dropped_total") as u64;
+    assert_eq!(dropped(), 0);
+    let mut client = Peer::login(&site.path("login-socket"));
+    wait_until("the queue is full", || {
+        (1..=500).for_each(|id| client.request(id, "user=ann|proxy"));
+        (1..=500).for_each(|_| drop(client.line()));
+        dropped() > 0
+    });
+    let (status, _, errors) = run(site.admin_command(&["update", "10.2.0.1", "77"]));
+    assert_eq!(status, 0, "{errors}");
+
+    let mut copy = std::fs::File::create(site.path("log")).unwrap();
+    std::thread::spawn(move || std::io::copy(&mut unread, &mut copy));
+    let log = || std::fs::read_to_string(site.path("log")).unwrap();
+    wait_until("the log reports as many lines as the metric", || {
+        let count = |rest: &str| rest.split_once(" log line")?.0.parse::<u64>().ok();
+        log().split("ERROR dropped ").filter_map(count).sum::<u64>() == dropped()
+    });
+    let is_command = |line: &str| line.contains("admin client") && line.contains("10.2.0.1 77");
+    assert!(log().lines().any(is_command));
+    child.kill().unwrap();
+    child.wait().unwrap();
 }
 
 #[test]
