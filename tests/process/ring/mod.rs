@@ -10,3 +10,4 @@ pub mod queries;
 pub mod removal;
 pub mod rules;
 pub mod standstill;
+pub mod two_sites;
