@@ -163,11 +163,11 @@ fn run_fenced(seed: u64, print: bool) -> Outcome {
         while world.now < world.options.run && world.violation.is_none() {
             let backend = backend_ip(world.rng.index(world.options.backends));
             let at = world.rng.index(world.options.proxies);
-            world.ask(at, &Request::Command(TierCommand::Down(backend)));
+            world.give_command(at, TierCommand::Down(backend));
             world.run_until(world.now + SECOND);
             world.ask(at, &flush_of(backend));
             world.run_until(world.now + 15 * SECOND);
-            world.ask(at, &Request::Command(TierCommand::Up(backend)));
+            world.give_command(at, TierCommand::Up(backend));
         }
         world.run_until(world.now + 45 * SECOND);
     })

@@ -1,5 +1,7 @@
 //! How lines of the log are written.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
 
 use nix::sys::signal::Signal;
@@ -7,7 +9,8 @@ use nix::sys::signal::Signal;
 use crate::process::rig::stage::metric;
 use homing_kit::standalone::homing::{end_with_us, run, wait_end};
 use homing_kit::standalone::peer::HELLO;
-use homing_kit::standalone::{EchoAuth, Peer, Site, listen, wait_until};
+use homing_kit::standalone::{EchoAuth, Peer, SOON, Site, listen, wait_until};
+use homing_kit::tier::Tier;
 
 /// A login that fails at once, since the table is full; the log until the proxy's end.
 fn log_of_a_refused_login(format: &str) -> String {
@@ -97,30 +100,34 @@ fn a_log_that_nobody_reads_holds_up_nobody() {
 
 #[test]
 fn a_blocked_log_counts_what_it_drops_and_keeps_commands() {
-    let site = Site::new()
-        .arg("--cores=1")
-        .listen_unix("admin", "admin")
-        .listen_unix("http", "http");
+    let tier = Tier::builder().imap_backends(1).without_proxies();
+    let site = tier.settings(0);
     site.write();
-    EchoAuth::spawn(&site.path("auth-login"), false);
     let (mut unread, output) = std::io::pipe().unwrap();
     let mut command = site.command();
     end_with_us(&mut command);
     let mut child = command.stderr(output).spawn().unwrap();
-    for name in ["login-socket", "admin", "http"] {
-        wait_until("it listens", || {
-            UnixStream::connect(site.path(name)).is_ok()
-        });
-    }
+    wait_until("it listens", || {
+        let is_open = |name: &&str| UnixStream::connect(site.path(name)).is_ok();
+        ["admin", "http"].iter().all(is_open) && TcpStream::connect(tier.imap(0)).is_ok()
+    });
     let dropped = || metric(&site, "homing_log_lines_dropped_total") as u64;
     assert_eq!(dropped(), 0);
-    let mut client = Peer::login(&site.path("login-socket"));
     wait_until("the queue is full", || {
-        (1..=500).for_each(|id| client.request(id, "user=ann|proxy"));
-        (1..=500).for_each(|_| drop(client.line()));
+        for _ in 0..20 {
+            let clients = [(); 50].map(|()| {
+                let mut client = TcpStream::connect(tier.imap(0)).unwrap();
+                client.set_read_timeout(Some(SOON)).unwrap();
+                client.write_all(b"a LOGOUT\r\n").unwrap();
+                client
+            });
+            for mut client in clients {
+                client.read_to_end(&mut Vec::new()).unwrap();
+            }
+        }
         dropped() > 0
     });
-    let (status, _, errors) = run(site.admin_command(&["update", "10.2.0.1", "77"]));
+    let (status, _, errors) = run(site.admin_command(&["update", &tier.backend(0), "77"]));
     assert_eq!(status, 0, "{errors}");
 
     let mut copy = std::fs::File::create(site.path("log")).unwrap();
@@ -130,10 +137,10 @@ fn a_blocked_log_counts_what_it_drops_and_keeps_commands() {
         let count = |rest: &str| rest.split_once(" log line")?.0.parse::<u64>().ok();
         log().split("ERROR dropped ").filter_map(count).sum::<u64>() == dropped()
     });
-    let is_command = |line: &str| line.contains("admin client") && line.contains("10.2.0.1 77");
+    let is_command = |line: &str| line.contains("admin client") && line.contains(&tier.backend(0));
     assert!(log().lines().any(is_command));
     child.kill().unwrap();
-    child.wait().unwrap();
+    wait_end(&mut child);
 }
 
 #[test]

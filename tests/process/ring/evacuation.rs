@@ -1,6 +1,6 @@
 //! A backend with many users is down, and another proxy flushes it.
 
-use crate::process::rig::lmtp_backend::{connect, deliver, envelope, lmtp_ring};
+use crate::process::rig::lmtp_backend::{codes, connect, envelope, lmtp_ring, send};
 use crate::process::rig::stage::begin_order;
 use homing_kit::standalone::wait_until;
 
@@ -27,13 +27,14 @@ fn a_delivery_has_its_user_moved_ahead_of_the_flush() {
 
     let was_there = |name: &&String| tier.backends[0].has_read(&format!("RCPT TO:<{name}>"));
     let recipients = Vec::from_iter(names.iter().filter(was_there).take(20));
-    std::thread::scope(|scope| {
-        for name in &recipients {
-            let mut client = connect(&tier);
-            scope.spawn(move || deliver(&mut client, name, b"hello\r\n"));
-        }
-    });
-    for name in recipients {
+    let mut clients = Vec::from_iter(recipients.iter().map(|_| connect(&tier)));
+    for (client, name) in clients.iter_mut().zip(&recipients) {
+        client.send_raw(format!("MAIL FROM:<>\r\nRCPT TO:<{name}>\r\n").as_bytes());
+    }
+    for (client, name) in clients.iter_mut().zip(recipients) {
+        assert_eq!(codes(client, 2), ["250"; 2]);
+        send(client, b"hello\r\n");
+        assert_eq!(codes(client, 1), ["250"]);
         let copies = [0, 1].map(|backend| tier.backends[backend].saved(name).len());
         assert_eq!(copies, [0, 1], "{name}");
     }
