@@ -11,8 +11,8 @@ use crate::size::calm_options;
 use crate::world::{Stats, World};
 use crate::{Outcome, failover, finish, number, run_all};
 
-/// Seeds of a run that says nothing else.
-const SEEDS: u64 = 3;
+/// Seeds of a run that says nothing else. In the first ones no login has to wait.
+const SEEDS: u64 = 5;
 const ONE_SEED: &str = "HOMING_SIM_EVACUATION_SEED";
 
 /// A calm ring of three, whose users have entries and no sessions. Half of its backends are down.

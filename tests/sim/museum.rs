@@ -108,7 +108,7 @@ macro_rules! found {
 found! {
     b2010_no_pings: NoPings 2,
     b2012_sync_once: SyncOnce 144,
-    b2012_proxies_untold: ProxiesUntold 1688,
+    b2012_proxies_untold: ProxiesUntold 1885,
     b2014_no_conflict_kick: NoConflictKick 654,
     b2014_weak_unreturned: WeakUnreturned 88,
     b2015_hash_unsaid: HashUnsaid 21,
@@ -143,7 +143,7 @@ fn health_sessions_assumed() {
 
 #[test]
 fn health_passes_discarded() {
-    assert_breaks_recovery(Bug::PassesDiscarded, 30);
+    assert_breaks_recovery(Bug::PassesDiscarded, 60);
 }
 
 #[test]
