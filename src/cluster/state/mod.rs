@@ -35,7 +35,7 @@ pub use state_thread::{Setup, StateThread};
 pub use votes::{VoteFile, VoteKeeper};
 pub use write::write_to;
 
-/// What a timeout adds for writing or loading so many users: 2 s for a million, many times what a quiet machine needs.
+/// What a timeout adds for writing or loading the users: 2 s for a million, many times what a quiet machine needs.
 pub fn time_for_users(users: u64) -> Duration {
     Duration::from_micros(users.saturating_mul(2))
 }

@@ -110,7 +110,7 @@ impl StateThread {
     }
 
     /// Writes nothing while the guard is there, since another process may be about to. `None`: it is writing, and
-    /// not done after ten seconds and the time for so many `users`.
+    /// not done after ten seconds and the time for this number of `users`.
     pub fn rest(&self, users: u64) -> Option<Paused> {
         let (message, asked) = pause();
         // A thread that is not there does not write.

@@ -35,7 +35,7 @@ pub enum MoveNeed {
 }
 
 /// Whether a login of this user waits for a move that has not begun: its backend is being evacuated, and another one
-/// can take it. The ring must be told of such a login.
+/// can take it. Such a login must be reported to the ring.
 #[inline]
 pub fn awaits_move(entry: &Entry, snapshot: &Snapshot) -> bool {
     let backend = snapshot.backend(entry.backend());

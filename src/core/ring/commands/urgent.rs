@@ -29,7 +29,7 @@ const WAVE_LENGTH: Duration = Duration::from_millis(200);
 const WAVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Most other users whose sessions are ending while users wait. The rest of the roll call is for stragglers.
 const MAX_BULK_ENDING: usize = MAX_ROLL_USERS - 4;
-/// That limit lasts this long after a flush has begun, or a user has come to wait.
+/// [`MAX_BULK_ENDING`] applies for this long after a flush has begun, or a user has come to wait.
 const BULK_RESTRAINT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug)]
