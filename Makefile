@@ -59,7 +59,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all help demo unit test test-interop test-driver test-optimised lint doc lint-scripts deny test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos old-program test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-loadgen bench-certificates bench-sessions bench-scale bench-long-link bench-migration soak pictures screenshots site pgo deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check
+.PHONY: all help demo unit test test-interop test-driver test-optimised lint doc lint-scripts deny test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos old-program test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-loadgen bench-certificates bench-sessions bench-scale bench-long-link bench-recovery bench-migration soak pictures screenshots site pgo deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check
 
 ## Every day
 
@@ -308,6 +308,13 @@ bench-scale: ## 200,000 real sessions through an upgrade, a drain and a stop: an
 bench-long-link: ## one session over a link with a round trip of 50 ms: two minutes
 	$(DIST_BUILD) --bin homing
 	python3 benches/long_link.py --rounds $(ROUNDS) $(if $(BESIDE),--beside "$(BESIDE)")
+
+# Some cases: make bench-recovery ONLY='tenth.*killed'. Write results.md: RECORD=1. Mixed rings: BESIDE=PROGRAM
+bench-recovery: ## failovers, lost proxies, joins and upgrades with five million users: 25 minutes
+	sh tests/setup.sh
+	$(CARGO) build --release --workspace
+	python3 benches/recovery.py $(if $(ONLY),--only "$(ONLY)") $(if $(RECORD),--record) \
+	    $(if $(BESIDE),--beside "$(BESIDE)")
 
 bench-migration: ## the length of a migration's suspension, beside dsync's own second pass
 	sh tests/setup.sh
