@@ -120,6 +120,28 @@ fn nobody_is_moved_before_the_flush() {
     assert_eq!(outage.moved(), 0);
 }
 
+#[test]
+fn the_users_who_are_left_stay_at_a_backend_that_returns_in_a_slow_start() {
+    let mut outage = Outage::new(Options {
+        max_parallel_moves: 1,
+        ..calm_options(3)
+    });
+    outage.flush();
+    for &backend in &outage.down {
+        let low_weight = TierCommand::UpdateBackend {
+            backend,
+            tag: None,
+            weight: Some(1),
+        };
+        outage.world.ask(0, &Request::Command(low_weight));
+        outage
+            .world
+            .ask(0, &Request::Command(TierCommand::Up(backend)));
+    }
+    outage.world.run_until(outage.world.now + 20 * SECOND);
+    assert_eq!(outage.moved(), 1);
+}
+
 /// Each move takes 2 s, so ten seconds have six rounds.
 #[test]
 fn waiting_users_go_first_within_the_limit_of_the_operator() {

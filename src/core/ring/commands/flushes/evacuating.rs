@@ -5,7 +5,7 @@ use crate::ring::commands::evacuations::{Evacuations, REPEAT_INTERVAL, WaitingUs
 use crate::ring::commands::mover::Mover;
 use crate::ring::commands::replies::Replies;
 use crate::ring::commands::urgent::MAX_URGENT_MOVES;
-use crate::ring::driver::Table;
+use crate::ring::driver::{Asker, Table};
 use crate::ring::leases::RollOutcome;
 use crate::ring::moves::leaving::{MoveStart, still_on};
 use crate::ring::tier::TierState;
@@ -29,10 +29,17 @@ impl Flushes {
         self.pace.roll_call_is_home(outcome);
     }
 
-    /// Ends the deferred flushes whose backend is back, and activates others as far as there is room.
-    pub(super) fn review_deferred(&mut self, replies: &mut Replies, tier: &mut TierState) {
-        let is_void = |flush: &mut BackendFlush| flush.evacuated(tier).next().is_none();
-        for flush in Vec::from_iter(self.deferred.extract_if(.., is_void)) {
+    /// Ends health's flushes whose backend is back, and activates deferred ones as far as there is room. Such a flush
+    /// would go on as a rebalance against the weight of the slow start, and end working sessions.
+    pub(super) fn review(&mut self, replies: &mut Replies, tier: &mut TierState) {
+        // Stranded users are half done: their kicks must still be sent.
+        let is_void = |flush: &mut BackendFlush| {
+            flush.ticket.asker() == Asker::Health
+                && flush.stranded.is_empty()
+                && flush.evacuated(tier).next().is_none()
+        };
+        let active = self.active.extract_if(.., is_void);
+        for flush in Vec::from_iter(active.chain(self.deferred.extract_if(.., is_void))) {
             flush.finish(replies, &mut tier.mesh);
         }
         let room = MAX_FLUSHES.saturating_sub(self.active.len());

@@ -154,7 +154,7 @@ impl Flushes {
         evacuations: &mut Evacuations,
         mover: &mut Mover<'_, T>,
     ) {
-        self.review_deferred(replies, mover.tier);
+        self.review(replies, mover.tier);
         let tier = &mut *mover.tier;
         tier.mesh.timers_mut().stop(Timer::Flushes);
         if self.active.is_empty() {
