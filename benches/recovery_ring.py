@@ -1,6 +1,7 @@
 """The cases of recovery.py in which proxies vanish, join, are upgraded or are scraped."""
 
 import dataclasses
+import json
 import re
 import signal
 import subprocess
@@ -191,7 +192,9 @@ class Scrapes:
             idle = kb_per_second([])
             # Proxies keep the verdict fresh only from their second scrape on.
             scraped = max(kb_per_second(proxies) for _ in range(2))
+            unknown = json.loads(proxies[0].get("/api/v1/verdict"))["unknown_proxies"]
         row = Row({"proxies": str(self), "backends": str(self.backends), "ring traffic before": f"{idle:.0f} KB/s",
                    "with scrapes": f"{scraped:.0f} KB/s"})
+        row.expect(not unknown, "the verdict has the answers of all proxies")
         row.expect(idle < scraped < MAX_KB_PER_SECOND, f"the ring carries less than {MAX_KB_PER_SECOND} KB/s")
         return row
