@@ -127,6 +127,49 @@ fn ehlo_falls_back_once_and_a_policy_is_passed_on() {
 }
 
 #[test]
+fn only_a_policy_about_the_client_is_passed_on_from_a_greeting() {
+    for (line, after_xclient, after_header) in [
+        ("554 5.7.1 Client host rejected", true, true),
+        ("450 4.7.25 cannot find your hostname", true, true),
+        ("554 me ESMTP not accepting connections", true, false),
+        ("550 5.7.0 Error: insufficient authorization", false, false),
+        ("550 5.7.14 You are not from trusted IP", false, false),
+        ("501 5.5.4 Bad ADDR syntax", false, false),
+        (
+            "554 5.5.0 Error: SMTP protocol synchronization",
+            false,
+            false,
+        ),
+        ("421 4.7.0 too many connections", false, false),
+    ] {
+        let is_passed_on = |mut back: BackendLogin, before: &str, commands: &str| match play(
+            &mut back,
+            &[(&format!("{before}{line}|"), commands)],
+        ) {
+            Outcome::Refused(Refusal::Other { code, text }, _) => {
+                assert_eq!([code, text].join(&b' '), line.as_bytes());
+                true
+            }
+            Outcome::Failed { .. } => false,
+            end => panic!("{end:?}"),
+        };
+        let mut with_header = ann(Submission);
+        with_header.context().backend.speak_as_client();
+        let seen = [
+            is_passed_on(
+                ann(Submission),
+                "220 me|250 XCLIENT HELO|",
+                "EHLO proxy|XCLIENT HELO=laptop|",
+            ),
+            is_passed_on(with_header, "", ""),
+            // This backend has seen only the proxy's address.
+            is_passed_on(ann(Submission), "", ""),
+        ];
+        assert_eq!(seen, [after_xclient, after_header, false], "{line}");
+    }
+}
+
+#[test]
 fn a_504_leads_to_the_login_mechanism() {
     let script = [
         (

@@ -204,8 +204,10 @@ impl BackendLogin {
                         let words = shown(line.strip_prefix(tag.as_bytes()).unwrap_or(line));
                         Outcome::without_tls(format!("{name} failed: {words}"), true)
                     }
-                    (Awaited::Capabilities, _) if self.login.backend.knows_client() => {
-                        let refusal = self.dialogue.client_refused(line);
+                    (Awaited::Greeting | Awaited::Capabilities, _)
+                        if self.login.backend.knows_client() =>
+                    {
+                        let refusal = self.dialogue.client_refused(*awaited, line);
                         refusal.unwrap_or_else(|| Outcome::unexpected(line))
                     }
                     _ => Outcome::unexpected(line),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::Welcome;
 use crate::backend_dialogue::{
-    BackendDialogue, LoginMethod, master_name, sasl_lines, sasl_messages,
+    Awaited, BackendDialogue, LoginMethod, master_name, sasl_lines, sasl_messages,
 };
 use crate::forwarded::joined;
 use crate::log::BackendFailureKind;
@@ -248,9 +248,9 @@ pub(crate) trait LoginDialogue: Debug + Send {
     /// Takes one line of the backend.
     fn line(&mut self, login: &mut LoginContext, line: &[u8]) -> Option<Outcome>;
 
-    /// What the `line` means by which a backend that knows the client refuses to list its capabilities. `None`: it is
-    /// a failure like any other.
-    fn client_refused(&self, _line: &[u8]) -> Option<Outcome> {
+    /// What the `line` means by which a backend that knows the client refuses to greet, or to list its
+    /// capabilities. `None`: it is a failure like any other.
+    fn client_refused(&self, _awaited: Awaited, _line: &[u8]) -> Option<Outcome> {
         None
     }
 

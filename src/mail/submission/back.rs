@@ -7,7 +7,7 @@ use std::net::IpAddr;
 
 use super::{Reply, SYNTAX};
 use crate::Refusal;
-use crate::backend_dialogue::{Capabilities, LoginMethod};
+use crate::backend_dialogue::{Awaited, Capabilities, LoginMethod};
 use crate::check::AUTH_IS_KEPT;
 use crate::denial::other;
 use crate::dialogue::backend::{LoginContext, LoginDialogue, Outcome};
@@ -73,9 +73,13 @@ impl LoginDialogue for Submission {
                 }
                 None
             }
-            (Stage::Origin(_), _) => {
-                Some(Outcome::broken(format!("XCLIENT failed: {}", shown(line))))
+            // Postfix responds to the last XCLIENT with its greeting for that client. A milter's has no enhanced code.
+            (Stage::Origin(1), code)
+                if is_client_policy(reply) || code == b"554" && reply.enhanced().0.is_empty() =>
+            {
+                Some(passed_on(reply, line))
             }
+            (Stage::Origin(_), _) => Some(xclient_failed(login.origin.client.ip(), reply, line)),
             (Stage::Login, b"235") => Some(self.accepted(login, reply.text)),
             (Stage::Login, b"334") => self.challenge(login, reply.text),
             (Stage::Login, code) => {
@@ -86,17 +90,15 @@ impl LoginDialogue for Submission {
     }
 
     /// A policy about the client's name or address would refuse every further try too.
-    fn client_refused(&self, line: &[u8]) -> Option<Outcome> {
+    fn client_refused(&self, awaited: Awaited, line: &[u8]) -> Option<Outcome> {
         let reply = Reply::of(line)?;
-        let (enhanced, text) = reply.enhanced();
-        let code = [reply.code, enhanced].join(&b' ');
+        if awaited == Awaited::Greeting {
+            return is_client_policy(reply).then(|| passed_on(reply, line));
+        }
         match reply.code {
             // Homing's own name was tried too.
             b"500" | b"501" => Some(Outcome::broken(format!("EHLO failed: {}", shown(line)))),
-            b"450" | [b'5', ..] => {
-                let refusal = other(code.trim_ascii_end(), &clean(text));
-                Some(Outcome::Refused(refusal, line.to_vec()))
-            }
+            b"450" | [b'5', ..] => Some(passed_on(reply, line)),
             _ => None,
         }
     }
@@ -167,6 +169,34 @@ impl Submission {
         };
         Outcome::Accepted(welcome, Default::default())
     }
+}
+
+/// Whether a greeting rejects this one client by policy: its enhanced code is X.7.Y (RFC 3463). With 5.7.0 Postfix, and
+/// with 5.7.14 Dovecot, deny XCLIENT to the proxy, which is no fault of the client.
+fn is_client_policy(reply: Reply<'_>) -> bool {
+    let detail = reply
+        .enhanced()
+        .0
+        .get(1..)
+        .and_then(|rest| rest.strip_prefix(b".7."));
+    matches!(reply.code, b"450" | [b'5', b'2' | b'5', _])
+        && detail.is_some_and(|detail| !matches!(detail, b"0" | b"14"))
+}
+
+/// A rejection that the client reads with the backend's own codes and text.
+fn passed_on(reply: Reply<'_>, line: &[u8]) -> Outcome {
+    let (enhanced, text) = reply.enhanced();
+    let code = [reply.code, enhanced].join(&b' ');
+    Outcome::Refused(other(code.trim_ascii_end(), text), line.to_vec())
+}
+
+/// The login must not go on: the backend would give the client the rights of the proxy's address.
+fn xclient_failed(client: IpAddr, reply: Reply<'_>, line: &[u8]) -> Outcome {
+    let mut why = format!("XCLIENT failed: {}", shown(line));
+    if reply.code == b"501" && client.to_canonical().is_ipv6() {
+        why.push_str(". Postfix accepts an IPv6 client only with inet_protocols = all");
+    }
+    Outcome::broken(why)
 }
 
 /// What the backend takes of what there is to tell, in Dovecot's order.

@@ -36,6 +36,15 @@ fn dovecots(count: usize) -> Tier<Dovecot> {
 }
 
 fn start_postfix(tier: &Tier<Dovecot>, backend: usize, tls_level: &str) -> PostfixInstance {
+    start_postfix_with(tier, backend, tls_level, "")
+}
+
+fn start_postfix_with(
+    tier: &Tier<Dovecot>,
+    backend: usize,
+    tls_level: &str,
+    more: &str,
+) -> PostfixInstance {
     let ip = tier.backend_ip(backend);
     let name = format!("postfix-{backend}-{tls_level}");
     let (certificate, key) = Authority::new().give(ip.into());
@@ -43,7 +52,7 @@ fn start_postfix(tier: &Tier<Dovecot>, backend: usize, tls_level: &str) -> Postf
     fs::write(&chain, key + &certificate).unwrap();
     let settings = format!(
         "smtpd_tls_security_level = {tls_level}\nsmtpd_tls_chain_files = {}\nsmtpd_peername_lookup = no\n\
-         smtpd_sasl_auth_enable = yes\nsmtpd_sasl_type = dovecot\nsmtpd_sasl_path = {}/auth-postfix\n",
+         smtpd_sasl_auth_enable = yes\nsmtpd_sasl_type = dovecot\nsmtpd_sasl_path = {}/auth-postfix\n{more}",
         chain.display(),
         tier.backends[backend].base().display(),
     );
@@ -92,6 +101,32 @@ fn starttls_of_postfix_is_required_of_postfix_alone() {
     tier.proxies[0].site.remove("submission_backend_port");
     tier.proxies[0].stop_and_start();
     log_in_by_imap(&tier);
+}
+
+#[test]
+fn a_refusal_of_one_client_reaches_it_and_a_failed_xclient_is_temporary() {
+    let mut tier = dovecots(1);
+    let policy = "smtpd_authorized_xclient_hosts = 127.0.0.0/8\nsmtpd_delay_reject = no\n\
+                  smtpd_client_restrictions = check_client_access inline:{ {192.0.2.9 = REJECT call us} }\n";
+    let _ipv4_only = start_postfix_with(&tier, 0, "may", policy);
+    let settings = tier
+        .settings(0)
+        .set("login_trusted_networks", "'127.0.0.0/8'");
+    tier.proxies.push(settings.start());
+    for (address, code, end) in [
+        ("192.0.2.8", "235 ", "successful"),
+        ("192.0.2.9", "554 5.7.1 ", "call us"),
+        ("IPV6:2001:db8::5", "454 ", "unavailable."),
+    ] {
+        let (mut client, _) = Client::connect((tier.proxy_ip(0), SUBMISSION_PORT).into());
+        client.say(&format!("XCLIENT ADDR={address}"));
+        let response = client.say(&SUBMISSION.login("ann", &tier.site.password));
+        assert!(
+            response.starts_with(code) && response.ends_with(end),
+            "{response}"
+        );
+    }
+    tier.proxies[0].wait_said("only with inet_protocols = all");
 }
 
 /// The default check would only alert.
