@@ -6,7 +6,7 @@ use crate::backend_dialogue::{
 };
 use crate::dialogue::backend::StartTls;
 use crate::features::Features;
-use crate::sasl::Mechanism;
+use crate::sasl::{Mechanism, loggable_name};
 use crate::text::split_word;
 use crate::{Protocol, Secret};
 
@@ -38,6 +38,8 @@ impl Trust {
 pub struct Offered {
     /// Once TLS has begun, if it can.
     pub mechanisms: Vec<Mechanism>,
+    /// The names of the backend's other mechanisms, which do not work through the proxy.
+    pub other_mechanisms: Vec<Box<str>>,
     /// What else clients are told before their login.
     pub features: Features,
     /// Whether TLS can begin after the greeting.
@@ -88,6 +90,11 @@ impl CapabilityProbe {
         let (list, syntax) = (&self.backend.capabilities, self.backend.syntax);
         self.offered.starttls = self.backend.is_secured();
         self.offered.mechanisms = list.mechanisms(syntax.mechanism_prefixes);
+        let usable = &self.offered.mechanisms;
+        self.offered.other_mechanisms = (list.mechanism_names(syntax.mechanism_prefixes))
+            .filter(|name| Mechanism::of(name).is_none_or(|known| !usable.contains(&known)))
+            .filter_map(loggable_name)
+            .collect();
         for (name, value) in list.entries().map(split_word) {
             self.offered
                 .features

@@ -20,6 +20,10 @@ const USUAL: usize = 256;
 /// Why a login without TLS is refused.
 pub const TLS_REQUIRED: &str = "TLS is required, cleartext authentication is disabled";
 
+/// Ends the text of a wrong password that the same address has sent for the same account before. fail2ban's filter
+/// skips such a line. Older filters accept any text in this place.
+const REPEATED: &str = " (repeated password)";
+
 /// Why a connection ended before a login.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
@@ -126,6 +130,8 @@ pub enum Event {
         failures: u32,
         /// Logins that wanted to tell a password where others can listen.
         exposures: u32,
+        /// The first mechanism that the client has asked for, and that is not offered.
+        unsupported: Option<Box<str>>,
         /// The time since the connect.
         after: Duration,
     },
@@ -203,6 +209,15 @@ impl Event {
         line
     }
 
+    /// As [`Event::line`], for a refusal whose password has been refused before.
+    pub fn line_of_repetition(&self, who: Option<&Credentials>, origin: &Origin) -> String {
+        let client = Who::of(who, origin);
+        let mut words = String::with_capacity(USUAL);
+        // A string takes everything.
+        let _ = self.push_words(&mut words, client.user);
+        format!("{words}{REPEATED}: {client}")
+    }
+
     /// Appends what a line says about the event, before it says whose.
     fn push_words(&self, line: &mut String, user: &[u8]) -> fmt::Result {
         match self {
@@ -210,8 +225,15 @@ impl Event {
                 how,
                 failures,
                 exposures,
+                unsupported,
                 after,
-            } => line.write_str(&aborted(*how, (*failures, *exposures), *after)),
+            } => {
+                line.push_str(&aborted(*how, (*failures, *exposures), *after));
+                match unsupported {
+                    Some(name) => write!(line, " (unsupported mechanism {name})"),
+                    None => Ok(()),
+                }
+            }
             Event::Started {
                 backend,
                 after,
@@ -246,7 +268,8 @@ impl Event {
             Event::NotHome { failure, is_guess } => {
                 let code = if *is_guess { "[AUTH] " } else { "" };
                 push_proxied(line, user, None);
-                write!(line, "Login failed: {code}{failure}")
+                write!(line, "Login failed: {code}{failure}")?;
+                end_foreign_text(line)
             }
             Event::GivenUp { backend, after, .. } => {
                 let seconds = after.as_secs();
@@ -262,10 +285,17 @@ impl Event {
             }
             Event::Refused { backend, words, .. } => {
                 push_proxied(line, user, *backend);
-                write!(line, "Login failed: {words}")
+                write!(line, "Login failed: {words}")?;
+                end_foreign_text(line)
             }
         }
     }
+}
+
+/// A server may echo what a client has typed. Such a text must not end like [`REPEATED`], or it would hide a guess.
+fn end_foreign_text(line: &mut String) -> fmt::Result {
+    let stop = if line.ends_with(REPEATED) { "." } else { "" };
+    line.write_str(stop)
 }
 
 /// A line behind the name of Dovecot's login process: `imap-login: …`. As a whole message it needs no formatting.
@@ -431,4 +461,17 @@ fn aborted(how: Ended, (failures, exposures): (u32, u32), after: Duration) -> St
             "Login aborted: {words} (auth failed, {failures} attempts in {seconds} secs) (auth_failed)"
         ),
     }
+}
+
+#[test]
+fn an_echo_of_typed_text_is_no_mark_of_a_repetition() {
+    let event = Event::Refused {
+        backend: None,
+        cause: Cause::Credentials,
+        words: format!("[AUTH] Unknown user ann{REPEATED}"),
+    };
+    let origin = Origin::of_homing("proxy".to_owned());
+    let mark = format!("{REPEATED}: user=<");
+    assert!(!event.line(None, &origin).contains(&mark));
+    assert!(event.line_of_repetition(None, &origin).contains(&mark));
 }

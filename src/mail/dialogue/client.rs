@@ -159,6 +159,8 @@ pub(crate) struct ClientContext {
     pub exposed_user: Option<Vec<u8>>,
     /// Logins that nobody had to check: without a name, or with a message that is none.
     pub refusals: u32,
+    /// The first mechanism that the client has asked for, and that is not offered.
+    pub unsupported: Option<Box<str>>,
     /// Bad commands that count. As in Dovecot, a known command resets the count in POP3 and SMTP alone.
     pub faults: u8,
 }
@@ -185,6 +187,7 @@ impl ClientContext {
             exposures: 0,
             exposed_user: None,
             refusals: 0,
+            unsupported: None,
             faults: 0,
         }
     }
@@ -246,6 +249,15 @@ impl ClientContext {
         self.passed()
             .find(|it| it.name().as_bytes().eq_ignore_ascii_case(name))
             .or_else(|| Mechanism::of(name).filter(|it| self.has(*it)))
+    }
+
+    /// Keeps the name of a mechanism for the log, if it is known not to work.
+    #[cold]
+    fn note_if_unsupported(&mut self, name: &[u8]) {
+        let is_offer_known = self.offer.unlisted != UnlistedMechanism::Deferred;
+        if self.unsupported.is_none() && is_offer_known && self.find(name).is_none() {
+            self.unsupported = sasl::loggable_name(name);
+        }
     }
 
     /// Whether a password or token would be told where others can listen, by the mechanism of this name.
@@ -329,10 +341,12 @@ pub(crate) trait Dialogue: Debug + Send {
         initial: Option<&[u8]>,
     ) -> Option<ClientRequest> {
         if talk.is_exposed(name) {
+            talk.note_if_unsupported(name);
             self.forbid(talk, &initial_user(name, initial).unwrap_or_default());
             return None;
         }
         let Some(mechanism) = talk.find(name) else {
+            talk.note_if_unsupported(name);
             match talk.offer.unlisted {
                 UnlistedMechanism::Deferred => self.refuse(talk, &Refusal::Temporary(None)),
                 _ => self.turn_down(talk, Fault::Unsupported),

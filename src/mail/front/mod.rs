@@ -111,6 +111,11 @@ impl Front {
         user.filter(|it| !it.is_empty())
     }
 
+    /// The first mechanism that the client has asked for in vain. It is returned once.
+    pub(crate) fn take_unsupported(&mut self) -> Option<Box<str>> {
+        self.talk.unsupported.take()
+    }
+
     /// Logins that nobody had to check.
     pub fn refusals(&self) -> u32 {
         self.talk.refusals

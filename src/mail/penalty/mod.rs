@@ -215,7 +215,7 @@ impl<C: AdditionCount> Penalties<C> {
     }
 
     /// Whether the password of an attempt has been refused before.
-    fn is_repetition(&self, attempt: &Attempt) -> bool {
+    pub fn is_repetition(&self, attempt: &Attempt) -> bool {
         let Some(password) = attempt.password else {
             return false;
         };

@@ -135,6 +135,19 @@ impl Mechanism {
     }
 }
 
+/// A mechanism's name from a client or a backend, for the log. `None`: it is neither known nor of the form of RFC 4422,
+/// section 3.1, and may be a misplaced password.
+pub(crate) fn loggable_name(name: &[u8]) -> Option<Box<str>> {
+    let is_known = PASSED
+        .iter()
+        .any(|known| known.as_bytes().eq_ignore_ascii_case(name));
+    let is_valid = (1..=20).contains(&name.len())
+        && name
+            .iter()
+            .all(|byte| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_'));
+    (is_known || is_valid).then(|| String::from_utf8_lossy(name).to_ascii_uppercase().into())
+}
+
 /// What proves that somebody is who they say.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Proof {

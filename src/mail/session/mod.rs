@@ -609,6 +609,7 @@ impl Session {
             how,
             failures: self.failures + self.front.refusals(),
             exposures: self.front.exposures(),
+            unsupported: self.front.take_unsupported(),
             after: now.saturating_sub(self.begin),
         });
         self.stage = Stage::Over;

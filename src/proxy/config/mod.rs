@@ -493,13 +493,12 @@ impl ServiceBuilder {
         self.offers.insert(group, common.clone()) != Some(common)
     }
 
-    /// What a listener serves.
-    pub(super) fn service(&self, spec: &ListenerSpec) -> Service {
-        let protocol = spec.protocol;
+    /// What the clients of a group are offered, by its backends and by the service that checks passwords.
+    pub(super) fn client_offer(&self, group: &Group) -> Offer {
         let Common {
             mechanisms,
             features,
-        } = self.offered(&spec.group());
+        } = self.offered(group);
         let (mechanisms, passwords) = match &self.password_check {
             PasswordCheck::Backend => (mechanisms, true),
             PasswordCheck::Dovecot(_) => {
@@ -514,25 +513,30 @@ impl ServiceBuilder {
             PasswordCheck::Server(_) => (Vec::new(), true),
         };
         let unlisted = match &self.password_check {
-            PasswordCheck::Backend if !self.offers.contains_key(&spec.group()) => {
-                UnlistedMechanism::Tried
-            }
+            PasswordCheck::Backend if !self.offers.contains_key(group) => UnlistedMechanism::Tried,
             PasswordCheck::Dovecot(_) if self.passed.is_empty() => UnlistedMechanism::Deferred,
             _ => UnlistedMechanism::Unsupported,
         };
+        Offer {
+            host: self.host.clone(),
+            greeting: self.config.login_greeting.as_str().to_owned(),
+            keeps_client_id: self.config.login_log_client,
+            mechanisms,
+            unlisted,
+            passwords,
+            features,
+            starttls: true,
+        }
+    }
+
+    /// What a listener serves.
+    pub(super) fn service(&self, spec: &ListenerSpec) -> Service {
+        let protocol = spec.protocol;
+        let offer = self.client_offer(&spec.group());
         Service {
             policy: Arc::new(Policy {
                 protocol,
-                offer: Arc::new(Offer {
-                    host: self.host.clone(),
-                    greeting: self.config.login_greeting.as_str().to_owned(),
-                    keeps_client_id: self.config.login_log_client,
-                    mechanisms,
-                    unlisted,
-                    passwords,
-                    features,
-                    starttls: true,
-                }),
+                offer: Arc::new(offer),
                 names: self.names.clone(),
                 is_checked: self.password_check.is_asked(),
                 login_timeout: LOGIN_TIMEOUT,

@@ -212,6 +212,12 @@ impl PasswordState {
             .map_or(Penalties::least(), |turn| turn.refused(asked, now))
     }
 
+    /// Whether the session's present login repeats a password that was refused before.
+    pub fn is_repetition(&self, session: &Session) -> bool {
+        self.attempt == session.attempts()
+            && self.turn.as_ref().is_some_and(PasswordTurn::is_repetition)
+    }
+
     /// The password was right.
     pub fn accepted(&mut self, now: Duration) {
         if let Some(turn) = self.turn.take() {

@@ -55,7 +55,15 @@ impl Login {
             ) {
                 continue;
             }
-            let mut line = event.line(self.session.credentials(), self.session.origin());
+            let (who, origin) = (self.session.credentials(), self.session.origin());
+            let mut line = match event {
+                Event::Refused { .. } | Event::NotHome { is_guess: true, .. }
+                    if self.password.is_repetition(&self.session) =>
+                {
+                    event.line_of_repetition(who, origin)
+                }
+                _ => event.line(who, origin),
+            };
             if service.config.login_log_client && matches!(event, Event::Started { .. }) {
                 line = format!("{line}, {}", self.session.client_details());
             }

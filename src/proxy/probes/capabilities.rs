@@ -17,6 +17,7 @@ use homing_wire::words::counted;
 
 use super::auth_offers::Offers;
 use super::common_offer::TagOffers;
+use super::missing_mechanisms::MissingMechanisms;
 use super::targets::{Target, Targets, expects_haproxy};
 use super::utf8_offers::Utf8Offers;
 use crate::auth::password_check::PasswordCheck;
@@ -73,6 +74,7 @@ pub(super) struct CapabilityProbes {
     /// What Dovecot's auth offers.
     offers: Offers,
     utf8: Utf8Offers,
+    missing: MissingMechanisms,
 }
 
 impl CapabilityProbes {
@@ -93,6 +95,7 @@ impl CapabilityProbes {
             proxy,
             offers: Offers::default(),
             utf8: Utf8Offers::default(),
+            missing: MissingMechanisms::default(),
         }
     }
 
@@ -384,6 +387,17 @@ impl CapabilityProbes {
                     }
                 );
             }
+            self.warn_of_missing_mechanisms(&group);
         }
+    }
+
+    fn warn_of_missing_mechanisms(&mut self, group: &Group) {
+        let offer = self
+            .listeners
+            .with_services(|services| services.client_offer(group));
+        let targets = self.targets.of_group(group);
+        let offered = |(_, to): &Target| self.known.get(&(to.id(), to.port()))?.offered.as_ref();
+        self.missing
+            .warn(group.0, targets.iter().filter_map(offered), &offer);
     }
 }

@@ -6,6 +6,7 @@
 //! | `targets` | the services at which clients log in, and how each is reached |
 //! | `tls_checks` | the thread `mail-tls` |
 //! | `capabilities` | the thread `mail-probe`, and its questions to backends |
+//! | `missing_mechanisms` | warns of mechanisms that only the backends offer |
 //! | `common_offer` | what clients are offered of the answers |
 //! | `auth_offers` | what Dovecot's auth offers clients |
 //! | `utf8_offers` | whether the backends have SMTPUTF8 in LMTP |
@@ -14,6 +15,7 @@
 mod auth_offers;
 mod capabilities;
 mod common_offer;
+mod missing_mechanisms;
 mod reloads;
 mod targets;
 mod tls_checks;

@@ -22,10 +22,19 @@ const FILTER: &str = concat!(
     "/dist/fail2ban/filter.d/homing.conf"
 );
 
+const RELEASED_FILTER: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/tests/golden/fail2ban-filter.conf"
+);
+
 /// The clients of the failed logins that fail2ban finds.
 fn found(log: &str) -> Vec<String> {
+    found_by(FILTER, log)
+}
+
+fn found_by(filter: &str, log: &str) -> Vec<String> {
     let output = Command::new("fail2ban-regex")
-        .args(["--out", "ip", log, FILTER])
+        .args(["--out", "ip", log, filter])
         .output()
         .expect("Debian's fail2ban: tests/setup.sh installs it");
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -115,6 +124,41 @@ fn fail2ban_finds_every_refused_password_and_nothing_else() {
     let expected = [client(1), client(2), client(6)].map(|ip| ip.to_string());
     assert_eq!(found(&file.to_string_lossy()), expected);
     assert_eq!(found(&journal(&log, &site.path(""))), expected);
+}
+
+#[test]
+fn fail2ban_skips_only_a_repetition_of_account_password_and_address() {
+    let stage = Stage::start(|site| site);
+    let forged = r#""x): Login failed: [AUTH] (repeated password): user=<x" old"#;
+    let logins = [
+        ["ann old", "ann old"],
+        ["ann old", "ann other"],
+        ["ann old", "ben old"],
+        [forged, r#""x (repeated password)" old"#],
+    ];
+    let listener = stage.imap;
+    std::thread::scope(|scope| {
+        for (last, pair) in (1..).zip(logins) {
+            scope.spawn(move || {
+                for login in pair {
+                    let (mut client, _) =
+                        Client::over(connect_from(Ipv4Addr::new(127, 0, 7, last), listener));
+                    let answer = client.ask(&format!("a LOGIN {login}"));
+                    assert!(answer.starts_with("a NO [AUTH"), "{answer}");
+                }
+            });
+        }
+    });
+    wait_until("all lines", || {
+        stage.homing.log().matches("Login aborted").count() == 8
+    });
+    let (site, log) = (&stage.homing.site, stage.homing.log());
+    let file = site.path("whole.log");
+    fs::write(&file, &log).expect("a file");
+    let all = [1, 1, 2, 2, 3, 3, 4, 4].map(|last| format!("127.0.7.{last}"));
+    assert_eq!(found_by(RELEASED_FILTER, &file.to_string_lossy()), all);
+    assert_eq!(found(&file.to_string_lossy()), all[1..]);
+    assert_eq!(found(&journal(&log, &site.path(""))), all[1..]);
 }
 
 #[test]

@@ -36,6 +36,28 @@ fn a_mechanism_is_offered_if_all_backends_have_it() {
     assert!(backends.any(|backend| backend.has_read(&login)));
 }
 
+#[test]
+fn the_log_names_a_mechanism_that_only_the_backends_offer() {
+    let offer = format!("{OFFER} AUTH=XOAUTH2 AUTH=CRAM-MD5");
+    let stage = Stage::with_offers(&[offer.as_str(); 2], |site| site);
+    stage.homing.wait_said("that Homing does not: CRAM-MD5. ");
+    let (mut client, _) = Client::connect(stage.imap);
+    for command in [
+        "a AUTHENTICATE Sesame",
+        "a AUTHENTICATE cram-md5",
+        "a LOGOUT",
+    ] {
+        client.ask(command);
+    }
+    stage
+        .homing
+        .wait_said("(auth_failed) (unsupported mechanism CRAM-MD5): user=<>, rip=");
+    assert_eq!(
+        stage.homing.log().matches("that Homing does not").count(),
+        1
+    );
+}
+
 /// A client whose backend waits for its proof.
 fn begin_scram(stage: &Stage, user: &str) -> Client {
     let (mut client, _) = Client::connect(stage.imap);

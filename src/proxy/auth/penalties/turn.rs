@@ -87,6 +87,8 @@ pub(crate) struct PasswordTurn {
     asked_ring: Option<(Duration, Duration)>,
     /// The password was wrong, and has this delay.
     delay: Option<Duration>,
+    /// The wrong password was a repetition when it was counted.
+    was_repetition: bool,
 }
 
 impl SharedPenalties {
@@ -133,6 +135,7 @@ impl SharedPenalties {
             had_turn: false,
             asked_ring: None,
             delay: None,
+            was_repetition: false,
         };
         if let Proof::Message(Some(message)) = &credentials.proof {
             turn.read_name(credentials.mechanism, message, names, Duration::ZERO);
@@ -342,8 +345,18 @@ impl PasswordTurn {
         }
     }
 
+    /// Whether an earlier login from this address was refused with the same account and password.
+    pub fn is_repetition(&self) -> bool {
+        match self.delay {
+            // By now the tables have this login too.
+            Some(_) => self.was_repetition,
+            None => self.lock().penalties.is_repetition(&self.attempt),
+        }
+    }
+
     /// The password, which came at `asked`, was wrong. Returns how long after that its answer is due. It counts once.
     pub fn refused(&mut self, asked: Duration, now: Duration) -> Duration {
+        self.was_repetition = self.is_repetition();
         let delay = self.delay.unwrap_or_else(|| self.count(asked, now));
         self.delay = Some(delay);
         self.leave();
