@@ -7,9 +7,9 @@ use clap::Args;
 
 use super::ConfigArgs;
 use super::audit::{Finding, audit};
-use super::capacity;
 use super::operator::{LoginArgs, check_logins, trust_remarks};
 use super::print::counted;
+use super::{capacity, check_coverage};
 use homing_cluster::user_map::renamed_mailboxes;
 use homing_core::renamed::FormerRecord;
 use homing_core::user_hash::Template;
@@ -137,6 +137,11 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
         return refuse(&problems);
     }
     describe_backends(&settings);
+    if !args.can_start {
+        for gap in check_coverage::gaps(&settings) {
+            println!("note: {gap}");
+        }
+    }
     // A start waits for no other process, and --login asks after its logins.
     if serves_mail(&settings) && !args.can_start && !args.login.is_wanted() {
         for remark in trust_remarks(&settings, file) {

@@ -3,6 +3,7 @@
 //! | module | what it is about |
 //! |---|---|
 //! | `check`, `audit`, `capacity` | `homing check`, and its `--security` and `--clients` |
+//! | `check_coverage` | its notes on what the health checks leave out |
 //! | `config` | `homing config` |
 //! | `state` | `homing state` |
 //! | `operator` | the commands for operators |
@@ -18,6 +19,7 @@ mod print;
 mod audit;
 mod capacity;
 mod check;
+mod check_coverage;
 mod config;
 mod demo;
 mod example;

@@ -232,7 +232,7 @@ impl Config {
 }
 
 /// The protocols whose clients log in at the backends of the proxy.
-pub(crate) fn served(config: &Config) -> impl Iterator<Item = MailProtocol> {
+pub fn served(config: &Config) -> impl Iterator<Item = MailProtocol> {
     MailProtocol::ALL.into_iter().filter(|it| {
         let mut listeners = config.listeners.iter();
         listeners.any(|listener| {

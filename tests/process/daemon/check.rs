@@ -28,6 +28,41 @@ fn both_refuse(site: &Site, fault: &str) {
 }
 
 #[test]
+fn notes_name_what_the_health_checks_would_miss() {
+    let imap = "[[health_check]]\nprotocol = 'imap'\n";
+    let login = format!("{imap}user = 'health'\npassword_file = FILE\n");
+    let pop3 = "[[health_check]]\nprotocol = 'pop3'\n";
+    let cases: [(&str, &[&str]); 4] = [
+        ("", &["no health check logs in"]),
+        (&login, &["pop3 has no health check"]),
+        (&format!("{login}{pop3}"), &[]),
+        (
+            &format!("{login}tag = 'new'\n{pop3}"),
+            &[
+                "no health check logs in at 10.2.0.1",
+                "imap has no health check at 10.2.0.1",
+            ],
+        ),
+    ];
+    for (tables, expected) in cases {
+        let site = Site::new()
+            .set("director_mail_servers", "'10.2.0.1 10.2.0.2@new'")
+            .listen("imap", ([127, 0, 0, 1], 1143).into(), "")
+            .listen("pop3", ([127, 0, 0, 1], 1110).into(), "");
+        let password = site.path("password");
+        std::fs::write(&password, "secret\n").unwrap();
+        let site = site.append(&tables.replace("FILE", &format!("{password:?}")));
+        site.write();
+        let (status, out, err) = check(&site, &[]);
+        let notes = out
+            .lines()
+            .filter_map(|line| line.strip_prefix("note: ")?.split(',').next());
+        let notes = Vec::from_iter(notes.filter(|note| note.contains("health check")));
+        assert_eq!((status, &notes[..]), (0, expected), "{out}{err}");
+    }
+}
+
+#[test]
 fn what_check_accepts_run_starts_with() {
     let site = Site::new();
     let whole = site.text();
