@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use homing_wire::admin::MailSessionRow;
 
-/// Announces one connection to a mail listener, within the next 10 s. It needs no PROXY header.
+/// Announces one connection to a mail listener, within the next 10 s. It needs no PROXY header. At an LMTP
+/// listener it need not be in `allow`, and can name recipients but send no message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ExpectTestLogin {

@@ -90,6 +90,7 @@ mod text;
 
 pub use homing_wire::wiping::Secret;
 pub use protocol::{ACTION_PAUSE, Protocol};
+pub use submission::Reply as SmtpReply;
 pub use text::shown;
 
 /// How a login was answered. The text has no line end.

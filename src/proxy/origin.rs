@@ -23,6 +23,8 @@ pub(crate) struct Peer {
     pub socket: [SocketAddr; 2],
     /// A PROXY header has named `client` and `local`.
     pub is_named: bool,
+    /// `homing check --login` has announced the connection.
+    pub is_test: bool,
     /// The client speaks TLS, which ends before us.
     pub tls: bool,
     /// Nobody can listen who has no right to.
@@ -40,6 +42,7 @@ impl Peer {
             local,
             socket: [client, local],
             is_named: false,
+            is_test: false,
             tls: false,
             // Nobody can listen between two programs of one machine.
             is_private: ips[0] == ips[1] || ips[0].is_loopback(),
@@ -52,6 +55,7 @@ impl Peer {
         Peer {
             client: SocketAddr::new(client, addresses.0.port()),
             is_private: false,
+            is_test: true,
             ..Peer::direct(addresses)
         }
     }

@@ -66,6 +66,8 @@ pub struct Lmtp {
     policy: Arc<Policy>,
     /// The client may send XCLIENT and XRCPTFORWARD.
     is_trusted: bool,
+    /// The client may send messages, and not only name recipients.
+    may_deliver: bool,
     has_tls: bool,
     input: Input,
     mode: Mode,
@@ -91,6 +93,7 @@ impl Lmtp {
         Lmtp {
             policy,
             is_trusted,
+            may_deliver: true,
             has_tls: false,
             input: Input::default(),
             mode: Mode::Commands,
@@ -105,6 +108,14 @@ impl Lmtp {
             active: Duration::ZERO,
             has_finished: false,
             is_retiring: false,
+        }
+    }
+
+    /// For `homing check --login`, which need not be in `allow`: it may name recipients, but sends no message.
+    pub fn without_delivery(policy: Arc<Policy>) -> Lmtp {
+        Lmtp {
+            may_deliver: false,
+            ..Lmtp::new(policy, false)
         }
     }
 
@@ -491,6 +502,9 @@ impl Lmtp {
 
     /// Why no message can come now. Otherwise it has begun.
     fn begin_message(&mut self, context: &mut Context) -> Option<&'static str> {
+        if !self.may_deliver {
+            return Some("451 4.7.1 A test connection delivers no mail");
+        }
         let Some(transaction) = &mut self.transaction else {
             return Some(NO_MAIL);
         };

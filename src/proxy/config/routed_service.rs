@@ -1,6 +1,6 @@
 //! What a listener of type lmtp, doveadm or quota-status serves.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use homing_mail::doveadm::{DoveadmDialogue, DoveadmPasswords};
@@ -16,7 +16,7 @@ use ipnet::IpNet;
 
 use crate::backend::link::BackendLink;
 use crate::config::ServiceBuilder;
-use crate::origin::may_name;
+use crate::origin::{Peer, may_name};
 
 /// Properties of a listener that a reload does not change.
 #[derive(Clone, Debug)]
@@ -95,11 +95,14 @@ impl RoutedService {
         self.spec.protocol == RoutedProtocol::Doveadm && self.doveadm.differ_from(&newer.doveadm)
     }
 
-    /// The dialogue with a client at this address.
-    pub(crate) fn dialogue(&self, client: IpAddr) -> Box<dyn Dialogue> {
+    /// The dialogue with this client.
+    pub(crate) fn dialogue(&self, peer: &Peer) -> Box<dyn Dialogue> {
         match self.spec.protocol {
+            RoutedProtocol::Lmtp if peer.is_test => {
+                Box::new(Lmtp::without_delivery(Arc::clone(&self.lmtp)))
+            }
             RoutedProtocol::Lmtp => {
-                let is_trusted = may_name(&self.config, client);
+                let is_trusted = may_name(&self.config, peer.client.ip());
                 Box::new(Lmtp::new(Arc::clone(&self.lmtp), is_trusted))
             }
             RoutedProtocol::QuotaStatus => Box::new(QuotaStatusDialogue::default()),

@@ -177,6 +177,7 @@ fn known(
         local,
         socket: addresses.into(),
         is_named: header.addresses.is_some(),
+        is_test: false,
         tls: header.tls,
         is_private: header.tls || service.haproxy == Haproxy::Secured,
         name: header.name,

@@ -84,10 +84,16 @@ impl TestLogins {
         }))
     }
 
+    /// Whether a connection may be announced. It takes no lock.
+    #[inline]
+    pub(crate) fn has_any(&self) -> bool {
+        self.has_any.load(Ordering::Acquire)
+    }
+
     /// The client of a connection from `source`, if that was announced. An announcement counts once.
     #[inline]
     pub(crate) fn take(&self, source: SocketAddr, now: Mono) -> Option<IpAddr> {
-        if !self.has_any.load(Ordering::Acquire) {
+        if !self.has_any() {
             return None;
         }
         let source = canonical(source);

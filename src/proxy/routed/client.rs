@@ -102,7 +102,7 @@ impl Client {
         peer: origin::Peer,
         io: &mut dyn Driver,
     ) -> Option<Client> {
-        let dialogue = service.dialogue(peer.client.ip());
+        let dialogue = service.dialogue(&peer);
         let sock = io.adopt(fd, Token::RoutedClient(key).into()).ok()?;
         Some(Client {
             key,

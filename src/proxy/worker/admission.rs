@@ -10,6 +10,7 @@ use homing_core::failures::Reason;
 use homing_core::log_limit::left_out;
 use homing_core::{Mono, say};
 use homing_mail::login_slots::{LoginSlots, Urgency};
+use homing_mail::routed::RoutedProtocol;
 use homing_os::io::{has_hung_up, unread, write};
 use homing_os::wiping_allocator::make_slot;
 use homing_os::{clock, refusal, tcp};
@@ -60,10 +61,15 @@ impl Worker {
         let Some(service) = self.listeners.get(number).cloned() else {
             return;
         };
-        if let Served::Routed(routed) = &service
-            && !self.is_allowed(&fd, routed, now)
-        {
-            return say_full(&fd, &service);
+        if let Served::Routed(routed) = &service {
+            if let Some(peer) = self.lmtp_test(&fd, routed, now) {
+                return self
+                    .routed
+                    .begin(fd, Arc::clone(routed), peer, &mut self.thread, now);
+            }
+            if !self.is_allowed(&fd, routed, now) {
+                return say_full(&fd, &service);
+            }
         }
         // Each has a time of its own: only those that came before it make room for it.
         let arrived = clock::mono();
@@ -94,6 +100,21 @@ impl Worker {
         {
             self.serve(fd, service, arrived);
         }
+    }
+
+    /// The client of an LMTP connection that `homing check --login` has announced. It bypasses `allow`, so it must stay
+    /// on this thread: another one would take it for an MTA.
+    fn lmtp_test(&self, fd: &OwnedFd, service: &Arc<RoutedService>, now: Mono) -> Option<Peer> {
+        let test_logins = &self.thread.link.proxy.test_logins;
+        if !test_logins.has_any()
+            || service.spec.protocol != RoutedProtocol::Lmtp
+            || !self.state.is_open()
+        {
+            return None;
+        }
+        let addresses = addresses(fd, &Served::Routed(Arc::clone(service)))?;
+        let client = test_logins.take(addresses.0, now)?;
+        Some(Peer::of_test(addresses, client))
     }
 
     /// Counts a client that is refused at the limit for the status, if sessions fill nine tenths of the limit. Otherwise

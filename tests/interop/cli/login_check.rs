@@ -2,7 +2,8 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::os::unix::net::UnixStream;
 use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, UNIX_EPOCH};
@@ -10,8 +11,10 @@ use std::time::{Duration, UNIX_EPOCH};
 use homing_kit::authority::Authority;
 use homing_kit::e2e::config::Ports;
 use homing_kit::e2e::{self, Dovecot, HOMING, LoginMode, PATIENCE, Relay, Version, wait_until};
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::homing::run;
-use homing_kit::tier::{Builder, Tier};
+use homing_kit::tier::{Builder, LMTP_PORT, Tier};
+use socket2::{Domain, Socket, Type};
 
 use crate::interop::rig::plain_client::PlainClient;
 
@@ -40,6 +43,8 @@ fn site(versions: &[Version], edit: fn(String) -> String) -> Builder<Dovecot> {
         .listener("pop3", 1110, "")
         .listener("managesieve", 1419, "")
         .listener("submission", 1587, "")
+        .listener("lmtp", LMTP_PORT, "allow = ['10.3.0.2']")
+        .set("lmtp_backend_port", &port(BACKEND_PORTS.lmtp))
         .set("haproxy_trusted_networks", "'127.0.0.0/8'")
         .set("imap_backend_port", &port(BACKEND_PORTS.imap))
         .set("pop3_backend_port", &port(BACKEND_PORTS.pop3))
@@ -49,10 +54,14 @@ fn site(versions: &[Version], edit: fn(String) -> String) -> Builder<Dovecot> {
 
 /// The exit status, and all that it prints.
 fn check(tier: &Tier<Dovecot>, password: &str, options: &[&str]) -> (i32, String) {
+    check_as(tier, USER, password, options)
+}
+
+fn check_as(tier: &Tier<Dovecot>, user: &str, password: &str, options: &[&str]) -> (i32, String) {
     let file = tier.path("test-password");
     fs::write(&file, format!("{password}\r\n")).unwrap();
     let mut command = Command::new(HOMING);
-    command.args(["check", "--login", USER]).args(options);
+    command.args(["check", "--login", user]).args(options);
     command.arg("--password-file").arg(file);
     command.arg("-c").arg(tier.proxies[0].site.config());
     let (status, output, errors) = run(command);
@@ -79,7 +88,8 @@ fn wait_logged(dovecot: &Dovecot, expected: [usize; 2]) {
 
 #[test]
 fn a_site_that_checks_passwords_passes_at_one_backend_and_at_all() {
-    let tier = site(&[Version::V24, Version::V23], |text| text).start();
+    let with_shared_storage = |text: String| text.replace("@MAIL@", "@MAIL@/../mail-11");
+    let tier = site(&[Version::V24, Version::V23], with_shared_storage).start();
     let password = &tier.site.password;
 
     let (status, said) = check(&tier, "mistyped", &[]);
@@ -89,7 +99,7 @@ fn a_site_that_checks_passwords_passes_at_one_backend_and_at_all() {
     let (status, said) = check(&tier, password, &["--all-backends"]);
     assert_eq!(status, 0, "{said}");
     assert!(said.contains("sending 8 wrong passwords"), "{said}");
-    assert!(said.ends_with("17 login tests passed\n"), "{said}");
+    assert!(said.ends_with("20 login tests passed\n"), "{said}");
     // The user is back where the mistyped password went.
     let own = tier.backend_of(0, USER).unwrap();
     wait_logged(&tier.backends[own], [LISTENERS, 1 + PROTOCOLS]);
@@ -124,7 +134,7 @@ fn nopassword_for_one_protocol_fails_and_later_trouble_is_named() {
 
     let (status, said) = check(&tier, &tier.site.password, &[]);
     assert!(
-        status == 78 && said.contains("1 of 9 login tests failed"),
+        status == 78 && said.contains("1 of 10 login tests failed"),
         "{said}"
     );
     let accepted = format!(
@@ -134,6 +144,7 @@ fn nopassword_for_one_protocol_fails_and_later_trouble_is_named() {
     for text in [
         "sending 4 wrong passwords",
         &accepted,
+        "can get mail",
         "soon.pem expires on ",
         "has a shared or public namespace",
     ] {
@@ -149,6 +160,87 @@ fn nopassword_for_one_protocol_fails_and_later_trouble_is_named() {
     for text in ["empty.pem", "1 error in the configuration", "is rejected"] {
         assert!(said.contains(text), "{text}: {said}");
     }
+}
+
+#[test]
+fn separate_storage_and_unknown_recipients_fail() {
+    let without_recipients = "protocol lmtp {\n userdb {\n driver = passwd-file\n args = /etc/passwd\n result_failure = return-fail\n }\n}\n";
+    let start = |site: &e2e::Site, number| {
+        e2e::start_dovecot(
+            site,
+            number,
+            Version::V23,
+            LoginMode::ManyPerProcess,
+            |text| format!("{text}{without_recipients}auth_failure_delay = 0\n"),
+        )
+    };
+    let tier = Tier::builder().backends(2, start).imap().lmtp().start();
+    let (status, said) = check(&tier, &tier.site.password, &["--all-backends"]);
+    assert_eq!(
+        (status, said.matches("FAILED: lmtp").count()),
+        (78, 2),
+        "{said}"
+    );
+    assert!(said.contains("FAILED: the UIDVALIDITY"), "{said}");
+
+    let (status, said) = check_as(&tier, "ben", &tier.site.password, &[]);
+    assert!(
+        status == 0 && said.contains("note: lmtp is not tested"),
+        "{said}"
+    );
+}
+
+#[test]
+fn a_login_fails_without_its_storage_or_its_relay() {
+    let broken = |text: String| {
+        text + "mail_location = maildir:/nonexistent/%u\nsubmission_relay_port = 1\n"
+    };
+    let tier = site(&[Version::V23], broken).start();
+    let (status, said) = check(&tier, &tier.site.password, &[]);
+    for protocol in ["imap", "pop3", "submission"] {
+        assert!(
+            status == 78 && !said.contains(&format!("ok: {protocol}")),
+            "{said}"
+        );
+    }
+}
+
+#[test]
+fn an_announced_lmtp_connection_passes_allow_but_delivers_nothing() {
+    let tier = site(&[Version::V23], |text| text).start();
+    let listener = SocketAddr::from((tier.proxy_ip(0), LMTP_PORT));
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+    socket
+        .bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into())
+        .unwrap();
+    let source = socket.local_addr().unwrap().as_socket().unwrap();
+    let request = serde_json::json!({"ExpectTestLogin": {"source": source}});
+    let mut admin = UnixStream::connect(tier.proxies[0].site.path("admin")).unwrap();
+    admin.set_read_timeout(Some(PATIENCE)).unwrap();
+    writeln!(
+        admin,
+        "VERSION\tdirector-doveadm\t1\t0\nHOMING-REQUEST\t{request}"
+    )
+    .unwrap();
+    let reply = BufReader::new(admin).lines().nth(1).unwrap().unwrap();
+    assert!(reply.contains("192.0.2."), "{reply}");
+
+    let (_, to_another_port) = Client::connect(listener);
+    assert!(to_another_port.starts_with("421 "), "{to_another_port}");
+    socket.connect(&listener.into()).unwrap();
+    let (mut client, _) = Client::over(socket.into());
+    for (command, code) in [
+        ("XCLIENT ADDR=10.3.0.2", "450 "),
+        ("MAIL FROM:<>", "250 "),
+        (&format!("RCPT TO:<{USER}>"), "250 "),
+        ("DATA", "451 "),
+        ("BDAT 6 LAST\r\ntext", "451 "),
+        ("QUIT", "221 "),
+    ] {
+        let response = client.say(command);
+        assert!(response.starts_with(code), "{command}: {response}");
+    }
+    assert!(!tier.backends[0].log_text().contains("saved mail"));
 }
 
 /// An auth server of nginx's kind, for which each name is an alias of [`USER`]. For a wrong password of
@@ -216,13 +308,13 @@ fn nopassword_behind_mail_auth_passes_unless_the_auth_server_does_not_answer() {
 
     let (status, said) = check(&tier, &tier.site.password, &[]);
     assert!(
-        status == 0 && said.ends_with("9 login tests passed\n"),
+        status == 0 && said.ends_with("10 login tests passed\n"),
         "{said}"
     );
     wait_logged(&tier.backends[0], [LISTENERS, 0]);
 
     let (status, said) = check_at_terminal(&tier, "unanswered@example.org");
     assert!(!said.contains(&tier.site.password), "{said}");
-    assert!(said.contains("4 of 9 login tests had no result"), "{said}");
+    assert!(said.contains("4 of 10 login tests had no result"), "{said}");
     assert_eq!(status, Some(75), "{said}");
 }

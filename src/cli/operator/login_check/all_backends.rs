@@ -6,7 +6,8 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use super::listeners::MailListener;
-use super::logins::Logins;
+use super::logins::{Logins, note};
+use super::recipient::Recipient;
 use super::verdict::Verdict;
 use crate::operator::connection::client::Client;
 use crate::operator::connection::source::Source;
@@ -21,6 +22,9 @@ use homing_wire::identity::BackendId;
 /// How often a move is tried while the one before is under way.
 const MOVE_ATTEMPTS: usize = 120;
 const MOVE_PAUSE: Duration = Duration::from_millis(250);
+
+const SHARE_STORAGE: &str = "  fix: the backends of a tag must see the same mail storage: check their mounts. Servers \
+    with their own disks need a user map, see docs/guides/local-disks.md\n";
 
 /// Refuses if the moves might end the session of a real user. Returns the user's hash.
 pub(super) fn admit(source: &Source<'_>, admin: &mut Client, user: &str) -> Result<u32, Failure> {
@@ -99,8 +103,13 @@ impl Tour {
         }))
     }
 
-    /// Tries both passwords at each backend, and moves the user back.
-    pub fn make(&self, logins: &mut Logins<'_>, listeners: &[MailListener]) -> Result<(), Failure> {
+    /// Tries both passwords and the `recipient` at each backend, moves the user back, and compares the INBOXes.
+    pub fn make(
+        &self,
+        logins: &mut Logins<'_>,
+        listeners: &[MailListener],
+        recipient: Option<&Recipient<'_>>,
+    ) -> Result<(), Failure> {
         if self.others.is_empty() {
             return Ok(());
         }
@@ -112,11 +121,36 @@ impl Tour {
             if move_user(logins, self.hash, backend)?
                 && logins.try_right_password(listeners, Some(backend))?
             {
+                if let Some(recipient) = recipient {
+                    recipient.test(logins)?;
+                }
                 logins.try_wrong_password(listeners, Some(backend))?;
             }
         }
-        move_user(logins, self.hash, self.own).map(drop)
+        move_user(logins, self.hash, self.own)?;
+        compare_inboxes(logins)
     }
+}
+
+/// A Dovecot without its mount may create an empty INBOX, which has a new UIDVALIDITY.
+fn compare_inboxes(logins: &mut Logins<'_>) -> Result<(), Failure> {
+    let seen = &logins.uid_validities;
+    if seen.len() < 2 {
+        return note(
+            "the INBOXes are not compared: IMAP has not shown a UIDVALIDITY at two backends",
+        );
+    }
+    if seen.values().min() == seen.values().max() {
+        let text = format!("INBOX has one UIDVALIDITY at {} backends", seen.len());
+        return logins.report(Verdict::Passed, &text);
+    }
+    let each = Vec::from_iter(
+        seen.iter()
+            .map(|(backend, value)| format!("{value} at {backend}")),
+    );
+    let text = format!("the UIDVALIDITY of INBOX differs: {}", each.join(", "));
+    logins.report(Verdict::Failed, &text)?;
+    output::print(SHARE_STORAGE)
 }
 
 /// Why a user of `own` must not visit `backend`. A backend with weight 0 may be tested before it gets users.

@@ -1,4 +1,4 @@
-//! The mail listeners at which the logins are tried.
+//! The mail listeners at which the logins are tried, and the LMTP listener.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 
 use crate::operator::connection::source::reachable;
 use homing_mail::Protocol;
+use homing_mail::routed::RoutedProtocol;
 use homing_settings::{CertificateDemand, Config, ListenAddress, Listener, ListenerKind};
 
 /// A port for mail clients.
@@ -54,6 +55,18 @@ pub(super) fn of(settings: &Config) -> Vec<MailListener> {
         seen.insert((listener.route, listener.address.port(), tls))
     });
     listeners
+}
+
+/// One LMTP listener, since all deliver alike. It prefers IPv4, then a Unix socket.
+pub(super) fn lmtp(settings: &Config) -> Option<&Listener> {
+    let is_lmtp =
+        |listener: &&Listener| listener.kind == ListenerKind::Routed(RoutedProtocol::Lmtp);
+    let rank = |listener: &&Listener| match listener.place {
+        ListenAddress::Tcp(SocketAddr::V4(_)) => 0,
+        ListenAddress::Unix(_) | ListenAddress::Fifo(_) => 1,
+        ListenAddress::Tcp(SocketAddr::V6(_)) => 2,
+    };
+    settings.listeners.iter().filter(is_lmtp).min_by_key(rank)
 }
 
 /// The listeners that get a wrong password: the first of each protocol, and each one whose passwords go elsewhere.

@@ -1,13 +1,15 @@
 //! The logins themselves, each with a line of output.
 
-use std::net::IpAddr;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::thread::sleep;
 use std::time::Duration;
 
+use super::connection::{Connection, MailError};
 use super::listeners::MailListener;
-use super::mail_client::{MailClient, MailError};
-use super::verdict::{Verdict, has_shared_namespace};
+use super::mail_client;
+use super::verdict::Verdict;
 use crate::operator::connection::client::Client;
 use crate::operator::display::output;
 use crate::operator::failure::Failure;
@@ -36,6 +38,8 @@ pub(super) struct Logins<'a> {
     /// A session at a backend of the tier, as the proxy has listed it.
     pub last_session: Option<MailSessionRow>,
     pub has_seen_shared_namespace: bool,
+    /// The UIDVALIDITY of INBOX at each backend that has named one.
+    pub uid_validities: BTreeMap<BackendId, u32>,
     /// How many ports and backends were left out.
     pub untested: usize,
 }
@@ -50,6 +54,7 @@ impl<'a> Logins<'a> {
             verdicts: Vec::new(),
             last_session: None,
             has_seen_shared_namespace: false,
+            uid_validities: BTreeMap::new(),
             untested: 0,
         }
     }
@@ -63,7 +68,7 @@ impl<'a> Logins<'a> {
     /// Prints why a port or a backend is left out.
     pub fn skip(&mut self, what: &str, why: &str) -> Result<(), Failure> {
         self.untested += 1;
-        output::print(&format!("note: {what} is not tested: {why}\n"))
+        note(&format!("{what} is not tested: {why}"))
     }
 
     /// Logs in with the right password at each listener, until one rejects it: that may be a wrong password too.
@@ -95,7 +100,8 @@ impl<'a> Logins<'a> {
         for &listener in listeners {
             let at = at_backend(backend.filter(|_| !listener.has_own_backends));
             let login = self.log_in(listener, &Arc::clone(&self.wrong))?;
-            let login = login.map(|(mail, _)| mail.log_out());
+            let login =
+                login.map(|(connection, _)| mail_client::log_out(connection, listener.protocol));
             let verdict = Verdict::of_wrong_password(&login);
             let text = match (&login, verdict) {
                 (Ok(()), _) => format!("a wrong password is accepted{at}"),
@@ -138,54 +144,72 @@ impl<'a> Logins<'a> {
         (Verdict::of_error(error), text)
     }
 
-    /// Logs in and out. In between, IMAP opens INBOX read-only. Returns the backend.
+    /// Logs in, uses the session, and logs out. Returns the backend.
     fn use_mailbox(
         &mut self,
         listener: MailListener,
     ) -> Result<Result<BackendId, MailError>, Failure> {
-        let (mut mail, client) = match self.log_in(listener, &Arc::clone(&self.right))? {
+        let (mut connection, client) = match self.log_in(listener, &Arc::clone(&self.right))? {
             Ok(logged_in) => logged_in,
             Err(error) => return Ok(Err(error)),
         };
         let Some(session) = self.find_session(client)? else {
-            return Ok(Err(mail.explain_missing_session()));
+            return Ok(Err(connection.explain_missing_session()));
         };
         let backend = session.backend;
         if !listener.has_own_backends {
             self.last_session = Some(session);
         }
-        if listener.protocol == Protocol::Imap {
-            // A server may lack the command.
-            let namespaces = mail.imap_command("NAMESPACE").unwrap_or_default();
-            self.has_seen_shared_namespace |= has_shared_namespace(&namespaces);
-            match mail.imap_command("EXAMINE INBOX") {
-                Ok(_) => {}
-                Err(MailError::Timeout) => return Ok(Err(MailError::Timeout)),
-                Err(error) => {
-                    let why = format!(
-                        "INBOX cannot be opened{}: {error}",
-                        at_backend(Some(backend))
-                    );
-                    return Ok(Err(MailError::Broken(why)));
-                }
+        let seen = match mail_client::use_session(&mut connection, listener.protocol, self.user) {
+            Ok(seen) => seen,
+            Err(MailError::Timeout) => return Ok(Err(MailError::Timeout)),
+            Err(error) => {
+                let what = match listener.protocol {
+                    Protocol::Submission => "MAIL fails",
+                    _ => "INBOX cannot be opened",
+                };
+                return Ok(Err(MailError::Broken(format!(
+                    "{what} at backend {backend}: {error}"
+                ))));
             }
+        };
+        mail_client::log_out(connection, listener.protocol);
+        self.has_seen_shared_namespace |= seen.has_shared_namespace;
+        if let Some(uid_validity) = seen.uid_validity {
+            self.uid_validities.entry(backend).or_insert(uid_validity);
         }
-        mail.log_out();
+        if let Some(response) = seen.policy {
+            note(&format!(
+                "{listener}: a policy at backend {backend} rejects the sender: {response}"
+            ))?;
+        }
         Ok(Ok(backend))
     }
 
-    /// Announces a connection and makes it. Returns it with its documentation address. The outer error is the admin
-    /// socket's: nothing is sent under this machine's own address.
+    /// Returns the connection with its documentation address.
     fn log_in(
         &mut self,
         listener: MailListener,
         credentials: &Arc<Credentials>,
-    ) -> Result<Result<(MailClient, IpAddr), MailError>, Failure> {
-        let mut mail = match MailClient::bind(listener) {
-            Ok(mail) => mail,
-            Err(error) => return Ok(Err(error)),
+    ) -> Result<Result<(Connection, IpAddr), MailError>, Failure> {
+        Ok(self
+            .connect(listener.address)?
+            .and_then(|(mut connection, client)| {
+                mail_client::log_in(&mut connection, listener, credentials, client)?;
+                Ok((connection, client))
+            }))
+    }
+
+    /// Announces a connection and makes it. Returns it with its documentation address. The outer error is the admin
+    /// socket's: nothing is sent under this machine's own address.
+    pub fn connect(
+        &mut self,
+        listener: SocketAddr,
+    ) -> Result<Result<(Connection, IpAddr), MailError>, Failure> {
+        let (connection, source) = match Connection::bind(listener) {
+            Ok(bound) => bound,
+            Err(error) => return Ok(Err(error.into())),
         };
-        let source = mail.source();
         let announced = self.admin.call(ExpectTestLogin { source })?;
         let refused = |error| {
             Failure::temporary(format!(
@@ -193,7 +217,7 @@ impl<'a> Logins<'a> {
             ))
         };
         let client = announced.map_err(refused)?.client;
-        Ok(mail.log_in(credentials, client).map(|()| (mail, client)))
+        Ok(connection.connect(listener).map(|()| (connection, client)))
     }
 
     fn find_session(&mut self, client: IpAddr) -> Result<Option<MailSessionRow>, Failure> {
@@ -208,6 +232,11 @@ impl<'a> Logins<'a> {
     }
 }
 
-fn at_backend(backend: Option<BackendId>) -> String {
+/// Prints a line that has no verdict.
+pub(super) fn note(text: &str) -> Result<(), Failure> {
+    output::print(&format!("note: {}\n", output::safe(text)))
+}
+
+pub(super) fn at_backend(backend: Option<BackendId>) -> String {
     backend.map_or_else(String::new, |id| format!(" at backend {id}"))
 }

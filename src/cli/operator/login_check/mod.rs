@@ -3,15 +3,21 @@
 //! | module | what |
 //! |---|---|
 //! | `listeners` | where the logins are tried |
-//! | `mail_client` | one connection |
+//! | `connection` | one connection |
+//! | `mail_client` | a login, and the commands after it |
+//! | `envelope` | MAIL and RCPT |
+//! | `recipient` | the test of LMTP |
 //! | `logins` | the logins, and their lines of output |
 //! | `verdict` | what a result means |
 //! | `all_backends` | the moves of a test account |
 
 mod all_backends;
+mod connection;
+mod envelope;
 mod listeners;
 mod logins;
 mod mail_client;
+mod recipient;
 mod verdict;
 
 use std::fs::File;
@@ -39,6 +45,7 @@ use homing_settings::files::read_password;
 use homing_tls::certificate_date;
 use listeners::MailListener;
 use logins::Logins;
+use recipient::Recipient;
 use verdict::Verdict;
 
 /// Most certificates near their end that are named.
@@ -52,14 +59,14 @@ const SHARED_NAMESPACE: &str = "warning: the backend has a shared or public name
 /// The options of `homing check` for logins.
 #[derive(Args)]
 pub(crate) struct LoginArgs {
-    /// Also log in at the running proxy as this user, by each protocol. Then try one wrong password for each, and fail if
-    /// it is accepted.
+    /// Also log in at the running proxy as this user, by each protocol, and try its address at LMTP. Then try one wrong
+    /// password for each, and fail if it is accepted. No mail is sent.
     #[arg(long, value_name = "USER", conflicts_with_all = ["can_start", "dovecot_service"])]
     login: Option<String>,
     /// File with that user's password. Without it, the terminal asks.
     #[arg(long, value_name = "FILE", requires = "login")]
     password_file: Option<PathBuf>,
-    /// Move the user to each backend in turn, and log in there too. For a test account without sessions.
+    /// Move the user to each backend in turn, test there too, and compare the INBOX. For a test account without sessions.
     #[arg(long, requires = "login")]
     all_backends: bool,
 }
@@ -92,8 +99,12 @@ pub(super) fn run(args: &LoginArgs, settings: &Config, file: &Path) -> Done {
         logins.skip(&listener.to_string(), "it requires a client certificate")?;
     }
     if logins.try_right_password(&listeners, None)? {
+        let recipient = Recipient::of(&mut logins, settings)?;
+        if let Some(recipient) = &recipient {
+            recipient.test(&mut logins)?;
+        }
         let tour = hash.map(|hash| Tour::plan(&mut logins, hash)).transpose()?;
-        try_wrong_passwords(&mut logins, &listeners, tour.flatten())?;
+        try_wrong_passwords(&mut logins, &listeners, tour.flatten(), recipient.as_ref())?;
     } else {
         output::print("note: no wrong password is tried, since the right one has not worked\n")?;
     }
@@ -158,6 +169,7 @@ fn try_wrong_passwords(
     logins: &mut Logins<'_>,
     listeners: &[MailListener],
     tour: Option<Tour>,
+    recipient: Option<&Recipient<'_>>,
 ) -> Result<(), Failure> {
     let at_own_backend = listeners::one_per_route(listeners);
     let of_tier = listeners.iter().filter(|it| !it.has_own_backends);
@@ -171,7 +183,7 @@ fn try_wrong_passwords(
     ))?;
     let own = logins.last_session.as_ref().map(|session| session.backend);
     logins.try_wrong_password(&at_own_backend, own)?;
-    tour.map_or(Ok(()), |tour| tour.make(logins, &on_tour))
+    tour.map_or(Ok(()), |tour| tour.make(logins, &on_tour, recipient))
 }
 
 /// Certificates near their end, shared folders, backends without trust, and what `homing status` objects to. None of it

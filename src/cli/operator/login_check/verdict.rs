@@ -1,6 +1,6 @@
 //! What the result of a login means.
 
-use super::mail_client::MailError;
+use super::connection::MailError;
 use homing_mail::Refusal;
 
 /// The result of one check. The worst is the greatest.
@@ -51,6 +51,13 @@ pub(super) fn has_shared_namespace(responses: &str) -> bool {
     responses
         .split("\r\n* ")
         .any(|response| response.starts_with("NAMESPACE ") && !response.ends_with(" NIL NIL"))
+}
+
+/// The UIDVALIDITY in the untagged responses to EXAMINE.
+pub(super) fn uid_validity(responses: &str) -> Option<u32> {
+    let responses = responses.to_ascii_uppercase();
+    let (_, rest) = responses.split_once("\r\n* OK [UIDVALIDITY ")?;
+    rest.split_once(']')?.0.parse().ok()
 }
 
 #[cfg(test)]
