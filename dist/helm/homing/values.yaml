@@ -120,6 +120,17 @@ settings: {}
 # Further tables of the configuration file, such as [[health_check]] or [[tag]], as TOML.
 extraConfig: ""
 
+# A health check that logs in and opens INBOX. No other notices lost storage (docs/guides/health-checks.md).
+storageCheck:
+  # An account with a home for each backend, on the mail volume. Empty: no such check.
+  user: ""
+  # A Secret with its password in the key "password".
+  passwordSecret: ""
+  # false: the check only reports. Set true once it passes at every backend: a failure then runs the fence command.
+  failover: false
+  # true: for backends without TLS.
+  plaintext: false
+
 # Stops a failed backend before its users move (docs/guides/nfs.md, The fence command).
 fenceCommand:
   # The text of the command, from its #! line on. The programs that it calls must be in the image.

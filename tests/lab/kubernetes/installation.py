@@ -115,8 +115,9 @@ def check_other_values() -> None:
     objects = shell(f"helm template other {CHART} {ALL_VALUES} --is-upgrade --skip-tests")
     shell("kubectl create --dry-run=server --validate=strict -f -", objects)
     settings = configuration(render(ALL_VALUES))
-    # This pod has no Secret for doveadm. Any line will do as its password.
-    settings = settings.replace("/etc/homing/doveadm/password", "/etc/homing/ring/secret")
+    # This pod has no Secret for doveadm or the storage check. Any line will do as a password.
+    for folder in ["doveadm", "health"]:
+        settings = settings.replace(f"/etc/homing/{folder}/password", "/etc/homing/ring/secret")
     settings = settings.replace("/etc/homing/fence-command", "/usr/bin/true")
     check = "cat > /var/tmp/other.toml && homing check --security -c /var/tmp/other.toml"
     shell(f"kubectl exec -i mail-homing-0 -- sh -c '{check}'", settings)

@@ -27,6 +27,7 @@ OTHER_VALUES = {
     },
     "serviceAccount": {"create": True, "annotations": {"a": "b"}, "automount": True},
     "fenceCommand": {"script": "#!/bin/sh\nexit 1\n", "secretName": "ipmi"},
+    "storageCheck": {"user": "health@example.org", "passwordSecret": "health"},
     "hooks": {"podAnnotations": {"a": "b"}, "podLabels": {"a": "hook"}},
     "commonLabels": {"team": "mail", "a": "common", "app.kubernetes.io/name": "ignored"},
     "dnsPolicy": "ClusterFirst",
@@ -71,6 +72,7 @@ REJECTED = {
     "service.nodePorts.pop3=30110": "a protocol that is off",
     "service.type=ClusterIP,service.nodePorts.imap=30143": "has no node ports",
     "service.type=NodePort,service.healthCheckNodePort=30044": "needs service.type LoadBalancer",
+    "storageCheck.user=health": "needs both user and passwordSecret",
     "fenceCommand.script=poweroff": "names no interpreter",
 }
 
@@ -116,12 +118,19 @@ def check_all_values() -> None:
     expect(not any(name.startswith("Secret/") for name in objects), "a Secret is made beside the existing ones")
     pod = pod_template(objects)["spec"]
     secrets = {source["secret"]["name"] for source in pod["volumes"][0]["projected"]["sources"] if "secret" in source}
-    expect(secrets == {"own-ring", "own-http", "mail-tls", "ca", "doveadm"}, f"the pods mount {secrets}")
+    expect(secrets == {"own-ring", "own-http", "mail-tls", "ca", "doveadm", "health"}, f"the pods mount {secrets}")
     rules = [rule for group in objects["PrometheusRule/mail-homing"]["spec"]["groups"] for rule in group["rules"]]
     shipped = (manual.DIST / "prometheus/homing-alerts.yml").read_text()
     expect(len(rules) == shipped.count("- alert:"), "the PrometheusRule lacks alerts")
     own = configuration(render("-f values.yaml --set settings.backends=10.2.0.11"))
     expect("srv:" not in own and "backend_auto_add" in own, "settings.backends does not replace the chart's list")
+
+
+def check_storage_check() -> None:
+    for values, count in [(ALL_VALUES, 2), (f"{ALL_VALUES} --set extraConfig=", 5)]:
+        settings = configuration(render(values))
+        expect(settings.count("[[health_check]]") == count, f"not {count} health checks: {settings}")
+        expect('health/password"\nfailover = false' in settings, "an untried storage check causes failovers")
 
 
 def check_usual_values() -> None:
@@ -177,6 +186,7 @@ def check_chart() -> None:
         expect_rejection(f"helm template mail {CHART} --set backends.service=dovecot --set '{values}'", error)
     check_defaults()
     check_all_values()
+    check_storage_check()
     check_usual_values()
     check_revisions()
     check_pages()

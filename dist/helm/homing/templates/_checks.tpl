@@ -35,6 +35,9 @@
 {{- fail "fenceCommand.script names no interpreter: begin it with #!/bin/sh" -}}
 {{- end -}}
 {{- end -}}
+{{- if ne (empty (.Values.storageCheck).user) (empty (.Values.storageCheck).passwordSecret) -}}
+{{- fail "storageCheck needs both user and passwordSecret" -}}
+{{- end -}}
 {{- if and .Values.doveadm.enabled (not .Values.doveadm.passwordSecret) -}}
 {{- fail "doveadm needs a password: set doveadm.passwordSecret" -}}
 {{- end -}}

@@ -32,9 +32,62 @@ ssl = true
 {{- end }}
 {{- end }}
 {{- end }}
+{{- if (.Values.storageCheck).user }}
+{{- include "homing.healthChecks" . }}
+{{- end }}
 {{- with .Values.extraConfig }}
 
 {{ . }}
+{{- end }}
+{{- end -}}
+
+{{/* The storage check. A table replaces the default checks, so these are written out, unless extraConfig has its own. */}}
+{{- define "homing.healthChecks" -}}
+{{- $settings := include "homing.settings" . | fromJson -}}
+{{- $protocols := .Values.protocols -}}
+{{- if not (regexMatch "(?m)^\\s*\\[\\[\\s*health_check" .Values.extraConfig) }}
+{{- range $type, $enabled := $protocols }}
+{{- if $enabled }}
+
+{{ include "homing.healthCheck" (dict "protocol" $type "settings" $settings) }}
+{{- if and (eq $type "submission") (or $protocols.imap $protocols.pop3) }}
+failover = false
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- $type := ternary "pop3" "imap" (and (not $protocols.imap) (not (empty $protocols.pop3))) }}
+{{- with .Values.storageCheck }}
+
+{{ include "homing.healthCheck" (dict "protocol" $type "settings" $settings "needsTls" (not .plaintext)) }}
+name = "storage"
+user = {{ toJson .user }}
+password_file = "/etc/homing/health/password"
+failover = {{ .failover | default false }}
+{{- end }}
+{{- end -}}
+
+{{/* The beginning of a table that reaches the backends as logins do. */}}
+{{- define "homing.healthCheck" -}}
+{{- $port := get .settings (print .protocol "_backend_port") | int -}}
+{{- $mode := .settings.mail_backend_tls | default "auto" -}}
+{{- $ca := .settings.ssl_client_ca_file -}}
+[[health_check]]
+protocol = {{ quote .protocol }}
+{{- with $port }}
+port = {{ . }}
+{{- end }}
+{{- if and (ne $mode "none") (or .needsTls (and $ca (not .settings.mail_backends_without_tls))) }}
+{{- $isImplicit := or (eq $mode "implicit") (and (eq $mode "auto") (has $port (list 465 993 995))) }}
+tls = {{ ternary "yes" "starttls" $isImplicit | quote }}
+{{- if $ca }}
+tls_ca = {{ quote $ca }}
+{{- with .settings.mail_backend_tls_name }}
+tls_name = {{ quote . }}
+{{- end }}
+{{- else }}
+tls_verify = false
+{{- end }}
 {{- end }}
 {{- end -}}
 

@@ -113,6 +113,11 @@ imagePullPolicy: {{ .pullPolicy }}
           name: {{ quote . }}
           items: [{key: password, path: doveadm/password}]
       {{- end }}
+      {{- with (.Values.storageCheck).passwordSecret }}
+      - secret:
+          name: {{ quote . }}
+          items: [{key: password, path: health/password}]
+      {{- end }}
 - name: run
   emptyDir: {medium: Memory, sizeLimit: 1Mi}
 - name: spool
