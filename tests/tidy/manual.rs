@@ -90,6 +90,17 @@ fn a_page_is_a_short_topic_or_a_reference() {
 #[test]
 fn no_block_stands_twice() {
     let (mut seen, mut faults) = (BTreeMap::new(), Vec::new());
+    // A start page needs no other page, so it has a copy of the guide's lines.
+    let copy = manual::block(
+        "docs/start/three-proxies.md",
+        "postfix",
+        "virtual_transport",
+    );
+    assert!(copy.ends_with(&manual::block(
+        "docs/guides/delivery.md",
+        "postfix",
+        "virtual_transport"
+    )));
     for page in manual::pages() {
         // The README repeats the first steps.
         if page == "README.md" {
@@ -100,6 +111,7 @@ fn no_block_stands_twice() {
             let mut lines = Vec::from_iter(block.lines().map(str::trim));
             lines.retain(|line| !line.is_empty() && !line.starts_with('#'));
             if lines.len() >= REPEATED_LINES
+                && block != copy
                 && let Some(first) = seen.insert(lines.join("\n"), page.clone())
             {
                 faults.push(format!("{page} repeats a block of {first}: {}", lines[0]));

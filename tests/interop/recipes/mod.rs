@@ -12,6 +12,7 @@
 //! | `settings` | every block of settings; the dump |
 //! | `shared_folders` | a shared namespace by `imapc`, and the direct one as its control |
 //! | `stacks` | Mailu, mailcow and ISPConfig |
+//! | `storage` | the site of the start pages loses its storage |
 
 mod backends;
 mod delivery;
@@ -23,3 +24,4 @@ mod renewal;
 mod settings;
 mod shared_folders;
 mod stacks;
+mod storage;

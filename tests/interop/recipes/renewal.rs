@@ -19,6 +19,7 @@ const LISTENERS: &str = "[[listener]]\ntype = 'imap'\naddress = '10.1.0.2:143'\n
 fn backend_settings() -> String {
     let all = block("docs/start/production.md", "toml", "ssl_client_ca_file");
     all.split_inclusive('\n')
+        .take_while(|line| !line.starts_with("[["))
         .filter(|line| line.contains("backend"))
         .collect()
 }

@@ -54,12 +54,20 @@ address_of() {
     echo "$cable" | sed "s/.* $1 \([^ ]*\).*/\1/"
 }
 
-# as_backend VERSION: Debian's unit, with users whose password is "secret".
+# as_backend VERSION: Debian's unit, a self-signed certificate, and users whose password is "secret".
 as_backend() {
     cp "$here/site-$1.conf" "$inside/etc/dovecot/dovecot.conf"
     for user in ann@example.org bob@example.org cleo@example.net; do
         echo "$user:{PLAIN}secret:8:8::/srv/mail/$user"
     done > "$inside/etc/dovecot/users"
+    # Only the pages give this user a home that works.
+    echo 'health@example.org:{PLAIN}long-random-password:8:8::/nonexistent' >> "$inside/etc/dovecot/users"
+    must in_it sh -ec "groupadd -o -g 8 vmail
+        useradd -r -o -u 8 -g 8 vmail
+        hostname backend${1#*.}
+        echo 127.0.0.1 backend${1#*.} >> /etc/hosts
+        openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=backend \
+            -keyout /etc/dovecot/snakeoil.key -out /etc/dovecot/snakeoil.pem" 2> "$work/openssl"
     must in_it systemctl restart dovecot
 }
 

@@ -75,13 +75,13 @@ take() {
     done
 }
 
-# Output without what varies: the version, times, and which of two failed checks is named.
+# Output without what varies: the version, times, and which of the failed checks is named.
 masked() {
     sed -E -e 's/[[:space:]]+$//' \
         -e 's/ [0-9]+\.[0-9]+\.[0-9]+( \(.*\))?$/ VERSION/' \
         -e 's/[0-9-]{10} [0-9:]{8} [-+][0-9:]{5}/TIME/' \
         -e 's/; for [0-9][^.]*\./; for SOME TIME./' \
-        -e 's/(imap-143|lmtp-24):/CHECK:/'
+        -e 's/(imap-143|lmtp-24|storage):/CHECK:/'
 }
 
 # Sets the page's next output aside, in $work/shown.
@@ -127,7 +127,7 @@ take_until_as_shown() {
     done
 }
 
-# The pages link to the settings for Postfix, which are the first in the guide on delivery.
+# The production example links to the settings for Postfix, which are the first in the guide on delivery.
 add_delivery_settings() {
     must grep -qF '](../guides/delivery.md)' "$here/../../../$page"
     {
@@ -183,6 +183,10 @@ is_back() {
     on "$proxy2" in_it homing status 2> /dev/null | grep -q "^$1 .* up "
 }
 
+passes_storage_check() {
+    [ "$(on "$proxy1" in_it homing backend health | grep -Ec 'storage[[:space:]]+up')" = 2 ]
+}
+
 install_page() {
     open_page install.md
     take "apt install"
@@ -214,6 +218,10 @@ one_proxy_page() {
     take "user show"
     must grep -q "$address" "$work/said"
     take_until_as_shown "homing status"
+    take "userdb {" "userdb health" health-user "failover = false" health-password
+    wait_for "the storage check" passes_storage_check
+    must test -d "$HOST_MAIL/health-backend3" -a -d "$HOST_MAIL/health-backend4"
+    take "sed -i"
     take_at_terminal "check --login"
     compare_output
     take http_tokens "homing upgrade"
@@ -228,8 +236,7 @@ three_proxies_page() {
     take proxies "service lmtp" "restart dovecot" tokens "homing check"
     take_until_as_shown "proxy list"
     for backend in 10.2.0.11 10.2.0.12; do wait_for "backend $backend" is_back "$backend"; done
-    add_delivery_settings
-    take sendmail
+    take virtual_transport sendmail
     next_block curl
     wait_for "the first mail" shows 'first mail'
     must reads_mail 10.1.0.3
@@ -300,6 +307,7 @@ production_page() {
     take lmtp_tls sendmail scrape_configs "restart prometheus"
     next_block curl
     wait_for "the mail through HAProxy" shows 'SEARCH 2'
+    wait_for "the storage check" passes_storage_check
     take "homing status"
     take_at_terminal "check --login"
     must opens_dashboard "$monitor" "$(cat "/proc/$proxy1/root/root/token")" --cacert /etc/prometheus/homing-ca.pem

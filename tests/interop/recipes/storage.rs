@@ -1,0 +1,150 @@
+//! The site of docs/start/three-proxies.md loses its storage. Only paths and the listeners' addresses differ from the
+//! pages, since all hosts are one machine.
+
+use std::fs;
+use std::thread;
+use std::time::Duration;
+
+use homing_kit::e2e::{Dovecot, PATIENCE, Site, Version, wait_until};
+use homing_kit::manual::{self, block, dovecot_block};
+use homing_kit::standalone::Homing;
+use homing_kit::standalone::homing::run;
+
+use super::{machine, monitoring};
+
+const BACKENDS: [&str; 2] = ["10.2.0.11", "10.2.0.12"];
+const USERS: &str = "ann@example.org:{PLAIN}secret:8:8::/srv/mail/ann\n\
+                     health@example.org:{PLAIN}long-random-password:8:8::/nonexistent\n";
+
+/// Puts a directory of the site in the place of a backend's /srv/mail.
+fn mount(site: &Site, backend: &str, directory: &str) {
+    let root = site.path().display();
+    machine::shell(&format!("ln -sfn {directory} {root}/mount-{backend}"));
+}
+
+/// A Dovecot of the packages' test, with what the pages add.
+fn start_backend(site: &Site, address: &str, version: Version, original: &str) -> Dovecot {
+    let root = site.path().display();
+    let etc = format!("{root}/etc-{address}");
+    let localise = |text: &str| {
+        text.replace("/etc/dovecot", &etc)
+            .replace("!include_try ", &format!("!include_try {etc}/"))
+            .replace("/srv/mail", &format!("{root}/mount-{address}"))
+            .replace("vmail", "mail")
+    };
+    mount(site, address, "storage");
+    let account = block("docs/start/one-proxy.md", "bash", "health-user");
+    machine::shell(&localise(&format!(
+        "mkdir -p /etc/dovecot/conf.d; cd /etc/dovecot
+         openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=backend \
+             -keyout snakeoil.key -out snakeoil.pem
+         hostname() {{ echo {address}; }}
+         systemctl() {{ :; }}
+         {account}"
+    )));
+    let local = block("docs/start/one-proxy.md", "conf", "login_trusted_networks")
+        + &block("docs/start/three-proxies.md", "conf", "service lmtp");
+    let userdb = dovecot_block("docs/start/one-proxy.md", version, "userdb");
+    for (name, text) in [
+        ("users", USERS),
+        ("local.conf", &local),
+        ("conf.d/00-health.conf", &userdb),
+    ] {
+        fs::write(format!("{etc}/{name}"), localise(text)).expect("a file");
+    }
+    Dovecot::start(site, address, version, |dovecot| {
+        format!(
+            "{}listen = {address}\nbase_dir = {base}\nstate_dir = {base}/state\nlog_path = {}\n",
+            localise(&manual::read(&format!("tests/lab/packages/{original}"))),
+            dovecot.log().display(),
+            base = dovecot.base().display(),
+        )
+    })
+}
+
+fn start_proxy(host: u8) -> Homing {
+    let mut settings = block("docs/start/three-proxies.md", "toml", "proxies =")
+        .replace("*:24", &format!("10.1.0.{host}:24"))
+        .replace("127.0.0.1:", &format!("127.0.0.{host}:"))
+        .replace("/var/lib/homing", &format!("/var/lib/homing-{host}"));
+    for (kind, port) in [("imap", 143), ("ring", 9090), ("health", 9092)] {
+        let line = format!("type = \"{kind}\"");
+        settings = settings.replace(
+            &line,
+            &format!("address = \"10.1.0.{host}:{port}\"\n{line}"),
+        );
+    }
+    machine::start_homing(&[&settings])
+}
+
+fn opens_inbox() -> bool {
+    let script = "curl -sk --noproxy '*' --ssl-reqd -u ann@example.org:secret imap://10.1.0.3/ -X 'EXAMINE INBOX'";
+    String::from_utf8_lossy(&machine::try_shell(script).stdout).contains("UIDVALIDITY")
+}
+
+/// Waits for this exit status of `homing status --check`, with `text`. A user keeps logging in meanwhile.
+#[track_caller]
+fn wait_for_status(proxy: &Homing, expected: i32, text: &str) {
+    let mut last = String::new();
+    wait_until(
+        &format!("the status {expected} with {text:?}"),
+        2 * PATIENCE,
+        || {
+            thread::sleep(Duration::from_secs(1));
+            opens_inbox();
+            let (status, said, _) = run(proxy.site.admin_command(&["status", "--check"]));
+            if said != last {
+                print!("{said}");
+                last = said;
+            }
+            status == expected && last.contains(text)
+        },
+    );
+}
+
+#[test]
+fn lost_storage_causes_a_failover_and_then_a_page() {
+    if !machine::enter() {
+        return;
+    }
+    machine::shell(
+        "for host in 2 3 4; do ip address add 10.1.0.$host/32 dev lo; done
+         ip route add local 10.2.0.0/24 dev lo src 10.1.0.2",
+    );
+    let site = Site::new();
+    let root = site.path().display();
+    machine::shell(&format!(
+        "install -d -o mail {root}/storage; install -d {root}/empty"
+    ));
+    let backends = [
+        start_backend(&site, BACKENDS[0], Version::V23, "site-2.3.conf"),
+        start_backend(&site, BACKENDS[1], Version::V24, "site-2.4.conf"),
+    ];
+    machine::install("/etc/homing/tokens", &monitoring::tokens());
+    machine::install("/etc/homing/health-password", "long-random-password\n");
+    let proxies = [2, 3, 4].map(start_proxy);
+    for backend in BACKENDS {
+        proxies[0].wait_said(&format!("backend {backend} passes check storage"));
+        assert!(
+            site.path()
+                .join(format!("storage/health-{backend}"))
+                .is_dir()
+        );
+    }
+    wait_for_status(&proxies[0], 0, "Yes");
+    wait_until("ann's INBOX", PATIENCE, opens_inbox);
+    let has_served_ann = |backend: &Dovecot| backend.log_text().contains("user=<ann@");
+    wait_until("ann in a log", PATIENCE, || {
+        backends.iter().any(has_served_ann)
+    });
+    let own = usize::from(has_served_ann(&backends[1]));
+
+    mount(&site, BACKENDS[own], "empty");
+    assert!(!opens_inbox());
+    wait_for_status(&proxies[0], 1, &format!("{} out of service", BACKENDS[own]));
+    wait_until("ann's INBOX at the other backend", PATIENCE, opens_inbox);
+
+    mount(&site, BACKENDS[1 - own], "empty");
+    assert!(!opens_inbox());
+    wait_for_status(&proxies[0], 2, "storage");
+}
