@@ -20,14 +20,20 @@ pub(super) fn gaps(config: &Config) -> Vec<String> {
         ));
     }
     for protocol in served(config) {
-        let name = protocol.name();
-        let covers = |check: &HealthCheck| {
-            check.protocol.name() == name || check.port == config.backend_port(protocol)
-        };
+        let (name, port) = (protocol.name(), config.backend_port(protocol));
+        let covers = |check: &HealthCheck| check.protocol.name() == name || check.port == port;
         if let Some(place) = unchecked(config, covers) {
+            let mut keys = format!("protocol = \"{name}\"");
+            if port != Config::default().backend_port(protocol) {
+                keys += &format!(", port = {port}");
+            }
+            // As its default check: a stopped Postfix must not end IMAP sessions.
+            if protocol == Protocol::Submission && serves_mailboxes {
+                keys += ", failover = false";
+            }
             gaps.push(format!(
                 "{name} has no health check{place}, since [[health_check]] tables replace the default checks. Add a \
-                 table with protocol = \"{name}\""
+                 table with {keys}"
             ));
         }
     }

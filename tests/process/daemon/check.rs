@@ -5,7 +5,7 @@ use std::process::Command;
 
 use nix::sys::signal::Signal;
 
-use homing_kit::standalone::homing::{PROGRAM, run};
+use homing_kit::standalone::homing::{PROGRAM, open_to_all, run, without_root};
 use homing_kit::standalone::line::Line;
 use homing_kit::standalone::peer::{HELLO, host};
 use homing_kit::standalone::{EchoAuth, Homing, Peer, SOON, Site, wait_until};
@@ -45,7 +45,7 @@ fn notes_name_what_the_health_checks_would_miss() {
         ),
     ];
     for (tables, expected) in cases {
-        let site = Site::new()
+        let site = without_root(Site::new().alone())
             .set("director_mail_servers", "'10.2.0.1 10.2.0.2@new'")
             .listen("imap", ([127, 0, 0, 1], 1143).into(), "")
             .listen("pop3", ([127, 0, 0, 1], 1110).into(), "");
@@ -53,6 +53,7 @@ fn notes_name_what_the_health_checks_would_miss() {
         std::fs::write(&password, "secret\n").unwrap();
         let site = site.append(&tables.replace("FILE", &format!("{password:?}")));
         site.write();
+        open_to_all(&site);
         let (status, out, err) = check(&site, &[]);
         let notes = out
             .lines()

@@ -44,7 +44,7 @@ fn is_last(line: &str) -> bool {
     SmtpReply::of(line.as_bytes()).is_none_or(|reply| reply.is_last)
 }
 
-/// These codes are about the sender. Others, such as 421, 451 and 530, are about the server or its relay.
+/// Whether a rejection is about the sender. Codes such as 421, 451 and 530 are about the server or its relay.
 fn is_sender_policy(reply: SmtpReply<'_>) -> bool {
     matches!(reply.code, b"450" | b"504" | b"550" | b"553" | b"554")
         && !matches!(reply.enhanced().0, [_, b'.', b'3' | b'4', ..])

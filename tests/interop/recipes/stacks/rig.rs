@@ -52,7 +52,7 @@ pub fn check_logins(homing: &Homing, commands: &str, password: &str, listeners: 
             );
             scope.spawn(move || {
                 let said = machine::shell(&command);
-                for result in [" logs in", "a wrong password is rejected"] {
+                for result in [" logs in at ", "a wrong password is rejected"] {
                     assert_eq!(said.matches(result).count(), listeners, "{said}");
                 }
             });
