@@ -102,23 +102,30 @@ fn wait_for_status(proxy: &Homing, expected: i32, text: &str) {
     );
 }
 
-#[test]
-fn lost_storage_causes_a_failover_and_then_a_page() {
-    if !machine::enter() {
-        return;
+/// The page must outlast further logins, which Dovecot still accepts.
+fn wait_for_page(proxy: &Homing) {
+    wait_for_status(proxy, 2, "storage");
+    for _ in 0..8 {
+        thread::sleep(Duration::from_secs(1));
+        assert!(!opens_inbox());
+        let (status, said, _) = run(proxy.site.admin_command(&["status", "--check"]));
+        assert_eq!(status, 2, "{said}");
     }
+}
+
+/// Returns when all storage checks pass, and a user has logged in.
+fn start_hosts(site: &Site) -> ([Dovecot; 2], [Homing; 3]) {
     machine::shell(
         "for host in 2 3 4; do ip address add 10.1.0.$host/32 dev lo; done
          ip route add local 10.2.0.0/24 dev lo src 10.1.0.2",
     );
-    let site = Site::new();
     let root = site.path().display();
     machine::shell(&format!(
         "install -d -o mail {root}/storage; install -d {root}/empty"
     ));
     let backends = [
-        start_backend(&site, BACKENDS[0], Version::V23, "site-2.3.conf"),
-        start_backend(&site, BACKENDS[1], Version::V24, "site-2.4.conf"),
+        start_backend(site, BACKENDS[0], Version::V23, "site-2.3.conf"),
+        start_backend(site, BACKENDS[1], Version::V24, "site-2.4.conf"),
     ];
     machine::install("/etc/homing/tokens", &monitoring::tokens());
     machine::install("/etc/homing/health-password", "long-random-password\n");
@@ -133,6 +140,16 @@ fn lost_storage_causes_a_failover_and_then_a_page() {
     }
     wait_for_status(&proxies[0], 0, "Yes");
     wait_until("ann's INBOX", PATIENCE, opens_inbox);
+    (backends, proxies)
+}
+
+#[test]
+fn lost_storage_causes_a_failover_and_then_a_page() {
+    if !machine::enter() {
+        return;
+    }
+    let site = Site::new();
+    let (backends, proxies) = start_hosts(&site);
     let has_served_ann = |backend: &Dovecot| backend.log_text().contains("user=<ann@");
     wait_until("ann in a log", PATIENCE, || {
         backends.iter().any(has_served_ann)
@@ -146,5 +163,19 @@ fn lost_storage_causes_a_failover_and_then_a_page() {
 
     mount(&site, BACKENDS[1 - own], "empty");
     assert!(!opens_inbox());
-    wait_for_status(&proxies[0], 2, "storage");
+    wait_for_page(&proxies[0]);
+}
+
+#[test]
+fn storage_that_is_lost_everywhere_at_once_pages() {
+    if !machine::enter() {
+        return;
+    }
+    let site = Site::new();
+    let (_backends, proxies) = start_hosts(&site);
+    for backend in BACKENDS {
+        mount(&site, backend, "empty");
+    }
+    assert!(!opens_inbox());
+    wait_for_page(&proxies[0]);
 }
