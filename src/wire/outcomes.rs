@@ -219,6 +219,19 @@ impl UserSample {
         shortest.map_or(WINDOW, |(seconds, _)| seconds)
     }
 
+    /// The fewest seconds that have enough of these users for a short period, or else [`WINDOW`].
+    ///
+    /// The beginning of [`UserSample::period`] moves back when traffic dips. The beginning of this time never does.
+    pub fn horizon(&self) -> u64 {
+        let has_enough = |&seconds: &u64| {
+            let count = self.within(seconds).count();
+            SHORT_PERIODS
+                .iter()
+                .any(|&(shortest, users)| seconds >= shortest && count >= users)
+        };
+        (HOLD..WINDOW).find(has_enough).unwrap_or(WINDOW)
+    }
+
     /// Keeps at most `capacity` users, which makes the count less exact.
     pub fn thin(&mut self, capacity: usize) {
         if let Some((first_dropped, _)) = self.ages.get(capacity) {

@@ -445,3 +445,24 @@ fn each_exception_to_the_recovery_is_named_with_its_remedy() {
         }
     }
 }
+
+#[test]
+fn no_page_returns_without_a_new_failure() {
+    let broken = situation("backend fails logins").stage();
+    let idle = situation("idle").stage();
+    let others = situation("other users come").stage();
+    for (outage, pause, burst) in [(4, 0, 1), (4, 12, 2), (15, 3, 2), (15, 0, 7), (30, 12, 7)] {
+        let mut model = Model::before(&broken);
+        model.run(&idle, 50);
+        let mut answers = vec![model.run(&broken, outage).answer];
+        for (stage, seconds) in [(&idle, pause), (&others, burst), (&idle, 60)] {
+            answers.extend((0..seconds).map(|_| model.run(stage, 1).answer));
+        }
+        answers.dedup();
+        assert_eq!(
+            answers,
+            [Answer::Partly, Answer::Yes],
+            "{outage}, {pause}, {burst}"
+        );
+    }
+}

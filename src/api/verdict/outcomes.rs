@@ -320,14 +320,16 @@ impl<'a> Scope<'a> {
         if proof == Proof::Nothing {
             failed = UserSample::union([&failed, &users(UserOutcome::FailedUnproven(fault))]);
         }
-        let period = UserSample::union([&failed, &served]).period();
+        // Only successes and time end a failure, so one that has ended cannot count again.
+        let horizon = served.horizon();
+        let period = UserSample::union([&failed, &served]).period().min(horizon);
         let has_recovered = |user, age| {
             last_served
                 .get(&(self.protocol, user))
                 .is_some_and(|served| *served < age)
         };
         let failing = failed
-            .filter(|user, age| age < HOLD || age < period.max(hold) && !has_recovered(user, age));
+            .filter(|user, age| age < HOLD || age < horizon.max(hold) && !has_recovered(user, age));
         let served = served.within(period);
         let stops_logins = !is_delivery(self.protocol)
             && fault != Fault::Slow

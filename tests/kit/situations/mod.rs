@@ -886,4 +886,27 @@ pub static SITUATIONS: &[Situation] = &[
         ];
         stage.users.fate = |_| None;
     }),
+    harmless("traffic dips after a repair", |stage| {
+        stage.history = &[
+            ("backend fails logins", 15),
+            ("idle", 12),
+            ("other users come", 2),
+            ("idle", 5),
+        ];
+        stage.users.fate = |_| None;
+    }),
+    harmless("other users come", |stage| {
+        stage.users.fate = |_| None;
+        stage.add_regulars(1000, |_| Some(Served));
+    }),
+    fault(
+        "the fault returns after other users were served",
+        Partly,
+        Cause::LoginsFail,
+        Backend(1),
+        |stage| {
+            stage.history = situation("traffic dips after a repair").stage().history;
+            stage.users = situation("backend fails logins").stage().users;
+        },
+    ),
 ];
