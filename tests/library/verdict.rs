@@ -302,6 +302,7 @@ fn the_evidence_of_a_thousand_backends_fits_the_ring_and_keeps_the_one_that_fail
             is_full: false,
             protocols: Vec::new(),
             other_logins_pass: false,
+            is_after_login: false,
         };
         previous = judge(&tier, previous.as_ref());
     }

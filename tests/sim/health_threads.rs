@@ -329,6 +329,7 @@ impl HealthThread {
                 _ => Err(Failure {
                     why: format!("{response:?}"),
                     lacks_greeting,
+                    is_after_login: false,
                 }),
             };
             self.probes.push((world.now + time, probe, result));

@@ -127,7 +127,7 @@ fn check_result(checks: &[&Row], config: &Config) -> CheckResult {
     let mut protocols = Vec::from_iter(failing.clone().filter_map(protocol));
     protocols.retain(|name| has_login(name) || *name == RoutedProtocol::Lmtp.name());
     let mut passing = checks.iter().copied().filter(passes).filter_map(protocol);
-    match failing.min_by_key(|row| row.since) {
+    match failing.min_by_key(|row| (!row.fails_after_login, row.since)) {
         Some(row) => CheckResult::Fails {
             since: row.since.0,
             why: format!(
@@ -136,6 +136,7 @@ fn check_result(checks: &[&Row], config: &Config) -> CheckResult {
                 row.error.as_deref().unwrap_or("too many probes fail")
             ),
             is_full: matches!(row.decision, Decision::NotAccepting { .. }),
+            is_after_login: row.fails_after_login,
             other_logins_pass: passing.any(|name| has_login(name) && !protocols.contains(&name)),
             protocols: protocols.into_iter().map(str::to_owned).collect(),
         },

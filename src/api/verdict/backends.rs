@@ -91,7 +91,8 @@ fn are_served(views: &[View<'_>], protocols: &[String], seconds: u64) -> bool {
 }
 
 impl<'a> View<'a> {
-    /// The symptom of a failed check, given `all` views of the backend. Users who are served count more than a check.
+    /// The symptom of a failed check, given `all` views of the backend. Users who are served count more than a check,
+    /// unless it fails after its login: Dovecot accepts a login before it touches the storage.
     fn check_symptom(&self, all: &[View<'a>], now: u64) -> Option<Symptom<'a>> {
         let id = self.backend.id;
         let place = Place::Backend(id);
@@ -101,6 +102,7 @@ impl<'a> View<'a> {
             is_full,
             protocols,
             other_logins_pass,
+            is_after_login,
         } = &self.backend.check
         else {
             return None;
@@ -115,9 +117,12 @@ impl<'a> View<'a> {
             all
         };
         let matters = self.accepts_clients && self.backend.usage == BackendUse::InUse;
-        let answer = if !matters || are_served(concerned, protocols, now.saturating_sub(*since)) {
+        let voids_logins = *is_after_login && !is_local;
+        let is_refuted =
+            !voids_logins && are_served(concerned, protocols, now.saturating_sub(*since));
+        let answer = if !matters || is_refuted {
             Answer::AtRisk
-        } else if is_local || *other_logins_pass {
+        } else if is_local || *other_logins_pass && !voids_logins {
             Answer::Partly
         } else {
             Answer::No
@@ -150,6 +155,7 @@ impl<'a> View<'a> {
             };
             Symptom {
                 detail: why.clone(),
+                voids_logins,
                 stranded: if answer == Answer::No {
                     self.backend.users
                 } else {

@@ -58,6 +58,9 @@ pub enum CheckResult {
         protocols: Vec<String>,
         /// A check of another protocol with a login passes.
         other_logins_pass: bool,
+        /// The backend accepts the check's login, and does not open INBOX.
+        #[serde(default)]
+        is_after_login: bool,
     },
 }
 

@@ -108,9 +108,13 @@ fn is_total_outage(symptoms: &[Symptom<'_>], tier: &TierEvidence) -> bool {
     let stops_backends = are_all(backends, tier.backends(true).len());
     let stops_proxies = are_all(proxies.count(), tier.accepting());
 
-    // A lookup for Dovecot's processes succeeds even if its backend is dead.
-    let logins = tier.outcomes().filter(|(_, row)| {
-        !is_delivery(&row.protocol) && (row.backend.is_some() || !stops_backends)
+    let voiding = fatal.iter().filter(|symptom| symptom.voids_logins);
+    let without_mail = BTreeSet::from_iter(voiding.map(|symptom| symptom.place));
+    let logins = tier.outcomes().filter(|(_, row)| match row.backend {
+        _ if is_delivery(&row.protocol) => false,
+        Some(backend) => !without_mail.contains(&Place::Backend(backend)),
+        // A lookup for Dovecot's processes succeeds even if its backend is dead.
+        None => !stops_backends,
     });
     let served = users_with(UserOutcome::Served, logins);
     let began = fatal.iter().filter_map(|symptom| symptom.since).max();

@@ -45,6 +45,8 @@ pub(super) struct Symptom<'a> {
     pub failing: UserSample,
     /// The users who live at a backend that cannot serve them.
     pub stranded: u64,
+    /// The logins that the backend accepts give their users no mail.
+    pub voids_logins: bool,
     pub since: Option<u64>,
     pub next_command: String,
 }
@@ -67,6 +69,7 @@ impl<'a> Symptom<'a> {
             protocol: None,
             failing: UserSample::default(),
             stranded: 0,
+            voids_logins: false,
             since: None,
             next_command: next_command.to_owned(),
         }

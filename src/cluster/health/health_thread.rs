@@ -543,6 +543,7 @@ impl Worker {
                 why: without_errno(error),
                 // A full listen queue drops the connection's first packet.
                 lacks_greeting: error.kind() == io::ErrorKind::TimedOut,
+                is_after_login: false,
             };
             self.failed(probe, failure);
         }

@@ -50,6 +50,7 @@ impl Probing {
         Failure {
             why: self.explain(error),
             lacks_greeting: is_silence && self.running.inquiry.awaits_greeting(),
+            is_after_login: self.running.inquiry.awaits_inbox(),
         }
     }
 

@@ -23,6 +23,8 @@ pub struct Failure {
     pub why: String,
     /// The backend has neither greeted nor refused the connection, as when its listen queue waits for a free process.
     pub lacks_greeting: bool,
+    /// The backend has accepted the login, and has not opened INBOX.
+    pub is_after_login: bool,
 }
 
 /// How often a check is made, and what counts.
@@ -77,6 +79,8 @@ pub struct Watch {
     pub failing: Option<Mono>,
     /// The backend is bad for its share of failures, not for those in a row.
     pub by_share: bool,
+    /// The last failure came after an accepted login.
+    pub fails_after_login: bool,
     /// The last results, the latest in the lowest bit; 1: a failure.
     history: u64,
     /// The number of results in the history.
@@ -112,6 +116,7 @@ impl Watch {
             error: None,
             failing: None,
             by_share: false,
+            fails_after_login: false,
             history: 0,
             results: 0,
             other_failures: 0,
@@ -204,6 +209,7 @@ impl Watch {
     }
 
     fn count_failure(&mut self, failure: &Failure) {
+        self.fails_after_login = failure.is_after_login;
         self.other_failures = self.other_failures << 1 | u64::from(!failure.lacks_greeting);
         self.failures_since_sign = match self.sign_of_life >= Some(self.begun) {
             true => Some(0),
@@ -298,6 +304,7 @@ mod tests {
         Err(Failure {
             why: "refused".to_owned(),
             lacks_greeting: false,
+            is_after_login: false,
         })
     }
 

@@ -27,6 +27,8 @@ pub struct Row {
     pub took: Option<Took>,
     /// The last probe has failed, or too many of the last ones have.
     pub is_failing: bool,
+    /// The last failure came after an accepted login.
+    pub fails_after_login: bool,
     /// What all proxies say of the backend, by all of their checks, this one included.
     pub tally: Tally,
     /// The votes on the backend, without this proxy's.
@@ -71,6 +73,7 @@ impl Health {
                 error: watch.and_then(|watch| watch.error.clone()),
                 took: watch.and_then(|watch| watch.times.took()),
                 is_failing: watch.is_some_and(|watch| watch.in_trouble().is_some()),
+                fails_after_login: watch.is_some_and(|watch| watch.fails_after_login),
                 tally: self.tally(id, now),
                 others: self.votes.tally(id, Insight::default(), now),
                 quorum,

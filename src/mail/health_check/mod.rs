@@ -51,6 +51,11 @@ impl HealthDialogue {
         backend.is_none_or(|backend| backend.awaits_greeting() && !backend.is_secured())
     }
 
+    /// Whether the backend has accepted the login, and has not opened INBOX.
+    pub fn awaits_inbox(&self) -> bool {
+        self.backend.as_ref().and_then(BackendDialogue::awaited) == Some(Awaited::Inbox)
+    }
+
     /// Asks an IMAP server whose greeting is late whether a process has the connection. A Dovecot that waits for its auth
     /// process says so at once, which counts as a greeting. One at its process limit stays silent.
     pub fn prompt_greeting(&mut self) {

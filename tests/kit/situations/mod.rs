@@ -664,6 +664,7 @@ pub static SITUATIONS: &[Situation] = &[
                     is_full: false,
                     protocols: vec!["lmtp".to_owned()],
                     other_logins_pass: true,
+                    is_after_login: false,
                 }
             });
         },
@@ -909,4 +910,39 @@ pub static SITUATIONS: &[Situation] = &[
             stage.users = situation("backend fails logins").stage().users;
         },
     ),
+    fault(
+        "one mount is dead, and logins are accepted",
+        Partly,
+        Cause::ChecksFail,
+        Backend(1),
+        |stage| stage.lose_storage(1, BackendUse::InUse),
+    ),
+    fault(
+        "all mounts are dead, and logins are accepted",
+        No,
+        Cause::ChecksFail,
+        AllBackends,
+        |stage| (0..3).for_each(|backend| stage.lose_storage(backend, BackendUse::InUse)),
+    ),
+    fault(
+        "backend with a dead mount failed over",
+        AtRisk,
+        Cause::ChecksFail,
+        Backend(1),
+        |stage| {
+            stage.lose_storage(1, BackendUse::FailedOver);
+            stage.users.fate = |visit| (visit.backend != 1).then_some(Served);
+        },
+    ),
+    fault(
+        "the password of the check has changed",
+        AtRisk,
+        Cause::ChecksFail,
+        AllBackends,
+        |stage| (0..3).for_each(|backend| stage.fail_checks(backend, BackendUse::InUse, false)),
+    ),
+    harmless("drained backend is unmounted", |stage| {
+        stage.lose_storage(1, BackendUse::Unused);
+        stage.users.fate = |visit| (visit.backend != 1).then_some(Served);
+    }),
 ];

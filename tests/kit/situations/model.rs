@@ -149,7 +149,18 @@ impl Stage {
                 is_full,
                 protocols: vec!["imap".to_owned()],
                 other_logins_pass: false,
+                is_after_login: false,
             };
+        });
+    }
+
+    /// The backend accepts the login of its check, and does not open INBOX.
+    pub fn lose_storage(&mut self, backend: usize, usage: BackendUse) {
+        self.fail_checks(backend, usage, false);
+        self.each_proxy(|proxy| {
+            if let CheckResult::Fails { is_after_login, .. } = &mut proxy.backends[backend].check {
+                *is_after_login = true;
+            }
         });
     }
 

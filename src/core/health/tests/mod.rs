@@ -233,6 +233,7 @@ impl World {
                 true => Err(Failure {
                     why,
                     lacks_greeting,
+                    is_after_login: false,
                 }),
                 false => Ok(()),
             };
