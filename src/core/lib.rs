@@ -38,6 +38,7 @@
 //! | [`failures`] | which logins have failed, and why |
 //! | [`times`] | how long the last checks and logins took |
 //! | [`outcomes`] | which users were served or have failed in the last minute |
+//! | [`rejected_logins`] | the known clients that each backend has rejected lately |
 //! | [`availability`] | whether everybody can log in |
 //! | [`split`] | which proxies this one does not reach, and when that is logged |
 //! | [`stats`] | what serving cores count |
@@ -78,6 +79,7 @@ pub mod placement_rules;
 pub mod promotion;
 pub mod records;
 pub mod registry;
+pub mod rejected_logins;
 pub mod renamed;
 pub mod ring;
 pub mod sessions;

@@ -17,7 +17,7 @@ const SLICE: u64 = HOLD * Mono::SECOND;
 /// Most slices of failures that a service keeps beyond [`WINDOW`]. They matter only where users are few.
 const MAX_EARLIER_SLICES: usize = 8;
 /// Most backends in a log. A passdb can name any number of them.
-const MAX_BACKENDS: usize = 1024;
+pub(crate) const MAX_BACKENDS: usize = 1024;
 /// A backend's fault is over after this time without a failure, even if nobody was served there meanwhile.
 const BACKEND_PAUSE: u64 = 900 * Mono::SECOND;
 /// A fault without a backend is over after this time without a failure. Successes are counted at their backends.
@@ -220,10 +220,7 @@ impl ServiceLog {
     /// The last success and the failures after it, if nobody was served within [`WINDOW`].
     fn earlier_rows(&self, backend: Option<BackendId>, now: Mono) -> Vec<OutcomeRow> {
         let served = self.sample(UserOutcome::Served, SILENT_WINDOW, now);
-        let silence = served
-            .ages()
-            .map(|(_, age)| age)
-            .fold(SILENT_WINDOW, u64::min);
+        let silence = served.lowest_age().min(SILENT_WINDOW);
         if silence < WINDOW {
             return Vec::new();
         }

@@ -5,9 +5,11 @@ use std::net::IpAddr;
 use crossbeam::utils::CachePadded;
 use homing_core::Mono;
 use homing_core::outcomes::{Attempt, OutcomeLog, Rejections, SampleGate};
+use homing_core::rejected_logins::RejectedLogins;
+use homing_mail::penalty::network;
 use homing_wire::identity::BackendId;
 use homing_wire::outcomes::{
-    Fault, OutcomeRow, StoredClients, StoredOnset, StoredProven, UserOutcome,
+    Fault, OutcomeRow, RejectedLogin, StoredClients, StoredOnset, StoredProven, UserOutcome,
 };
 use homing_wire::upgrade_state::{RawSection, SectionWriter, Stage, Transfer};
 use parking_lot::Mutex;
@@ -22,6 +24,7 @@ const SHARDS: usize = 61;
 pub struct Outcomes {
     shards: Box<[CachePadded<Mutex<OutcomeLog>>]>,
     proven: Mutex<Proven>,
+    rejected_logins: Mutex<RejectedLogins>,
     /// The networks from which users have logged in.
     pub clients: KnownClients,
     /// Clients that were turned away before they named a user.
@@ -33,6 +36,7 @@ impl Default for Outcomes {
         Outcomes {
             shards: (0..SHARDS).map(|_| CachePadded::default()).collect(),
             proven: Mutex::default(),
+            rejected_logins: Mutex::default(),
             clients: KnownClients::default(),
             rejections: Mutex::default(),
         }
@@ -71,6 +75,22 @@ impl Outcomes {
             _ => UserOutcome::Failed(fault),
         };
         self.record(attempt, outcome, now);
+    }
+
+    /// Records that a backend has rejected a name or password, unless the `client` may be a stranger.
+    pub fn record_rejected_login(&self, attempt: Attempt, client: IpAddr, now: Mono) {
+        if let Some(backend) = attempt.backend
+            && self.clients.knows_user_at(attempt.user, client)
+        {
+            self.rejected_logins
+                .lock()
+                .record(backend, attempt.user, network(client), now);
+        }
+    }
+
+    /// The latest logins from [`Outcomes::record_rejected_login`].
+    pub fn rejected_logins(&self, now: Mono) -> Vec<RejectedLogin> {
+        self.rejected_logins.lock().recent(now)
     }
 
     /// The backends and protocols in which [`Outcomes::rows`] has ever shown a success.
@@ -138,6 +158,7 @@ impl Transfer for Outcomes {
             proven,
             clients,
             rejections: _,
+            rejected_logins: _,
         } = self;
         let proven = proven.lock().stored();
         if proven != StoredProven::default() {

@@ -1,5 +1,7 @@
 //! Which users a proxy has lately served or failed, in a form that can be added up over the tier.
 
+use std::net::IpAddr;
+
 use serde::{Deserialize, Serialize};
 
 use crate::identity::BackendId;
@@ -10,6 +12,8 @@ pub const WINDOW: u64 = 50;
 pub const SILENT_WINDOW: u64 = 600;
 /// A failure counts for this many seconds whatever follows, so that users who retry do not make the verdict flap.
 pub const HOLD: u64 = 10;
+/// A backend or listener serves nobody if it has had no success for this many seconds.
+pub const QUIET: u64 = 2 * HOLD;
 /// The periods in seconds that are judged in place of [`WINDOW`], each if it has this many users.
 const SHORT_PERIODS: [(u64, u64); 2] = [(HOLD, 40), (2 * HOLD, 10)];
 
@@ -97,6 +101,21 @@ pub struct OutcomeRow {
     pub duration: u64,
     /// The distinct users.
     pub users: UserSample,
+}
+
+/// A login that a backend has rejected, from a network where its user has logged in before.
+///
+/// It is no [`Fault`]: most are wrong passwords, and a proxy of 1.1.0 cannot read evidence with an unknown fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RejectedLogin {
+    /// The backend that has rejected the name or the password.
+    pub backend: BackendId,
+    /// The hash by which the user is sampled.
+    pub user: u32,
+    /// The client's IPv4 address, or its IPv6 /64.
+    pub network: IpAddr,
+    /// The seconds since the rejection.
+    pub age: u64,
 }
 
 /// When a fault that still lasts began. An upgrade transfers it.
@@ -210,6 +229,11 @@ impl UserSample {
     /// The hash of each sampled user, and the seconds since its last outcome.
     pub fn ages(&self) -> impl Iterator<Item = (u32, u64)> {
         self.ages.iter().copied()
+    }
+
+    /// The seconds since the last outcome of a sampled user, or `u64::MAX`.
+    pub fn lowest_age(&self) -> u64 {
+        self.ages().map(|(_, age)| age).fold(u64::MAX, u64::min)
     }
 
     /// The seconds that these users are to be judged by: the busier they are, the sooner a change shows.

@@ -46,6 +46,7 @@ pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
         has_fencing: facts.ring.fencing.is_some(),
         outcomes: outcomes.rows(clock::mono()),
         earlier_outcomes: outcomes.earlier_rows(clock::mono()),
+        rejected_logins: outcomes.rejected_logins(clock::mono()),
         pauses: verdict.map_or_else(Vec::new, |verdict| verdict.pauses.clone()),
         knows_clients: !outcomes.clients.is_empty(),
         checked_protocols: config

@@ -87,6 +87,7 @@ causes! {
     BackendTls: "backend_tls", "TLS fails", "TLS with a backend fails.";
     BackendUnreachable: "backend_unreachable", "unreachable", "A backend accepts no connections, or does not respond.";
     LoginsFail: "logins_fail", "logins fail", "A backend responds to logins with a temporary failure.";
+    LoginsRejected: "logins_rejected", "rejects users", "A backend rejects known users, and serves nobody.";
     AuthFails: "auth_fails", "auth fails", "The auth service or the user map of a proxy fails.";
     ChecksFail: "checks_fail", "checks fail", "A backend fails its health checks.";
     NoBackend: "no_backend", "no backend", "No backend of a tag accepts new users.";

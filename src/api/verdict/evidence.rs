@@ -10,7 +10,7 @@ use super::watched::Watched;
 use crate::ring_report::{MAX_ROW_BYTES, fitting};
 use homing_wire::health::RecoveryException;
 use homing_wire::identity::BackendId;
-use homing_wire::outcomes::{Fault, OutcomeRow, UserSample};
+use homing_wire::outcomes::{Fault, OutcomeRow, QUIET, RejectedLogin, UserOutcome, UserSample};
 
 /// Sampled users in the rows of all backends without a failure, and as many in those of the others: 32 KB each.
 const SAMPLED_USERS: usize = 2048;
@@ -119,6 +119,9 @@ pub struct ProxyEvidence {
     pub outcomes: Vec<OutcomeRow>,
     /// For each service without a recent success: its last one, and the failures since.
     pub earlier_outcomes: Vec<OutcomeRow>,
+    /// The latest rejections of known clients, at backends where this proxy serves nobody.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub rejected_logins: Vec<RejectedLogin>,
     /// The pauses in the proxy's current verdict. Empty if nobody monitors the tier there.
     pub pauses: Vec<Pause>,
     /// Somebody has logged in since the last start, so the proxy can tell known clients from new ones.
@@ -186,10 +189,23 @@ impl ProxyEvidence {
         // A cut must not leave a failure without the success that has ended it.
         self.earlier_outcomes.sort_by_key(|row| row.outcome.fault());
         keep_within(&mut self.earlier_outcomes, MAX_ROW_BYTES / 16, &mut room);
+        self.drop_refuted_rejections();
+        keep_within(&mut self.rejected_logins, room / 2, &mut room);
         self.thin_outcomes(&troubled);
         keep_within(&mut self.outcomes, room, &mut room);
         keep_within(&mut self.pauses, room, &mut room);
         self
+    }
+
+    /// Some password is always wrong, and the ring need not carry that.
+    fn drop_refuted_rejections(&mut self) {
+        let successes = self
+            .outcomes
+            .iter()
+            .filter(|row| row.outcome == UserOutcome::Served && row.users.lowest_age() < QUIET);
+        let serving = BTreeSet::from_iter(successes.filter_map(|row| row.backend));
+        self.rejected_logins
+            .retain(|login| !serving.contains(&login.backend));
     }
 
     /// Puts the rows of backends with failures first, and divides [`SAMPLED_USERS`] among the rows.

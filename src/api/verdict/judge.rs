@@ -7,7 +7,9 @@ use super::document::{Answer, Cause, Condition, Culprit, CulpritKind, Finding, V
 use super::evidence::TierEvidence;
 use super::outcomes::{FAILING_PER_SERVED, is_delivery, users_with};
 use super::symptom::{Place, Symptom};
-use super::{aliases, backends, certificates, outcomes, proxies, recovery, text, tls_checks};
+use super::{
+    aliases, backends, certificates, lost_users, outcomes, proxies, recovery, text, tls_checks,
+};
 use homing_wire::outcomes::{HOLD, UserOutcome, UserSample};
 
 /// Most findings in a verdict. The conditions of backends and proxies are always complete.
@@ -22,6 +24,7 @@ pub fn judge(tier: &TierEvidence, previous: Option<&Verdict>) -> Option<Verdict>
     }
     let pauses = outcomes::pauses(tier, previous);
     let mut symptoms = outcomes::symptoms(tier, &pauses, previous);
+    symptoms.extend(lost_users::symptoms(tier));
     symptoms.extend(backends::symptoms(tier));
     symptoms.extend(tls_checks::symptoms(tier));
     symptoms.extend(proxies::symptoms(tier));

@@ -6,7 +6,7 @@
 //! | module | what it is about |
 //! |---|---|
 //! | `evidence`, `watched` | what each proxy reports |
-//! | `outcomes`, `unproven`, `silence` | the rules for real logins and deliveries |
+//! | `outcomes`, `unproven`, `silence`, `lost_users` | the rules for real logins and deliveries |
 //! | `backends`, `tls_checks`, `proxies`, `certificates`, `aliases` | the rules that need no clients |
 //! | `recovery` | why health leaves a backend as it is |
 //! | `symptom` | what a rule finds at one backend or proxy |
@@ -19,6 +19,7 @@ mod certificates;
 mod document;
 mod evidence;
 mod judge;
+mod lost_users;
 mod outcomes;
 mod proxies;
 mod recovery;

@@ -76,11 +76,7 @@ impl<'a> Silences<'a> {
         for (proxy, evidence) in &tier.proxies {
             let rows = evidence.outcomes.iter().chain(&evidence.earlier_outcomes);
             for row in rows.filter(|row| row.outcome == UserOutcome::Served) {
-                let age = row
-                    .users
-                    .ages()
-                    .map(|(_, age)| age)
-                    .fold(u64::MAX, u64::min);
+                let age = row.users.lowest_age();
                 let backend = row.backend.map(Place::Backend);
                 for place in backend.into_iter().chain([Place::Proxy(proxy)]) {
                     let lowest = ages
@@ -93,13 +89,24 @@ impl<'a> Silences<'a> {
         Silences(ages)
     }
 
+    /// The seconds since the last login at `place`, or `u64::MAX`.
+    pub fn of_logins(&self, place: Place<'a>) -> u64 {
+        self.0.get(&(place, false)).copied().unwrap_or(u64::MAX)
+    }
+
+    /// The seconds since the last delivery at `place`, or `u64::MAX`.
+    pub fn of_deliveries(&self, place: Place<'a>) -> u64 {
+        self.0.get(&(place, true)).copied().unwrap_or(u64::MAX)
+    }
+
     /// For how many seconds nobody was served at `place`. Zero if somebody was within [`WINDOW`].
     pub fn at(&self, place: Place<'a>, protocol: &str) -> u64 {
-        match self.0.get(&(place, is_delivery(protocol))) {
-            None => u64::MAX,
-            Some(..WINDOW) => 0,
-            Some(age) => *age,
-        }
+        let age = if is_delivery(protocol) {
+            self.of_deliveries(place)
+        } else {
+            self.of_logins(place)
+        };
+        if age < WINDOW { 0 } else { age }
     }
 }
 

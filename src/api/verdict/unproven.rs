@@ -5,52 +5,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::evidence::{CheckResult, TierEvidence};
-use super::outcomes::is_delivery;
+use super::silence::Silences;
 use super::symptom::Place;
-use homing_wire::outcomes::{Fault, HOLD, UserOutcome};
-
-/// A login within this many seconds, in any protocol, refutes the failures of unknown names.
-const PAUSE: u64 = 2 * HOLD;
+use homing_wire::outcomes::{Fault, QUIET, WINDOW};
 
 /// What shows that a backend or proxy works.
-#[derive(Default)]
 pub(super) struct SignsOfLife<'a> {
-    /// The seconds since the last successful login.
-    last_login: BTreeMap<Place<'a>, u64>,
-    /// The backends that have saved a message within [`PAUSE`].
-    delivering: BTreeSet<Place<'a>>,
+    silences: Silences<'a>,
     /// The protocols that have ever served somebody, for each backend that has one or passes its checks.
     protocols: BTreeMap<Place<'a>, BTreeSet<&'a str>>,
 }
 
 impl<'a> SignsOfLife<'a> {
     pub fn of(tier: &'a TierEvidence) -> SignsOfLife<'a> {
-        let mut signs = SignsOfLife::default();
-        let served = tier
-            .outcomes()
-            .filter(|(_, row)| row.outcome == UserOutcome::Served);
-        for (proxy, row) in served {
-            let age = row
-                .users
-                .ages()
-                .map(|(_, age)| age)
-                .fold(u64::MAX, u64::min);
-            if is_delivery(&row.protocol) {
-                signs
-                    .delivering
-                    .extend(row.backend.filter(|_| age < PAUSE).map(Place::Backend));
-                continue;
-            }
-            for place in row
-                .backend
-                .map(Place::Backend)
-                .into_iter()
-                .chain([Place::Proxy(proxy)])
-            {
-                let lowest = signs.last_login.entry(place).or_insert(age);
-                *lowest = age.min(*lowest);
-            }
-        }
+        let mut signs = SignsOfLife {
+            silences: Silences::of(tier),
+            protocols: BTreeMap::new(),
+        };
         for (_, evidence) in &tier.proxies {
             for (backend, protocol) in &evidence.proven_services {
                 let protocols = signs.protocols.entry(Place::Backend(*backend)).or_default();
@@ -79,14 +50,14 @@ impl<'a> SignsOfLife<'a> {
 
     /// Whether unknown names with a fault of this `duration` may be real users, since nobody else is served.
     pub fn counts_unknown_names(&self, place: Place<'a>, fault: Fault, duration: u64) -> bool {
-        let last_login = self.last_login.get(&place);
+        let last_login = self.silences.of_logins(place);
         match fault {
             // Invented names fill queues and limits.
             Fault::Slow | Fault::Limit => false,
             // A backend whose userdb is down defers at RCPT, before a recipient is entered into the table.
-            Fault::Deferred => !self.delivering.contains(&place),
-            _ if is_independent_of_name(fault) => last_login.is_none_or(|age| *age >= duration),
-            _ => last_login.is_none_or(|age| *age >= PAUSE),
+            Fault::Deferred => self.silences.of_deliveries(place) >= QUIET,
+            _ if is_independent_of_name(fault) => last_login >= duration.min(WINDOW),
+            _ => last_login >= QUIET,
         }
     }
 }

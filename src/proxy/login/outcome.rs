@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use homing_core::availability::LONG_WAIT;
-use homing_core::failures::Failure;
+use homing_core::failures::{Failure, Reason};
 use homing_core::outcomes::Attempt;
 use homing_mail::log::BackendFailureKind;
 use homing_wire::outcomes::{Fault, UserOutcome, sample_hash};
@@ -46,10 +46,17 @@ impl Login {
         }
     }
 
-    /// Records a failed login, if the tier is at fault.
+    /// Records a failed login, if the tier may be at fault.
     pub(super) fn record_failure(&self, failure: &Failure, context: &mut SessionContext<'_>) {
         if let Some(fault) = failure.reason.fault() {
             self.record_fault(fault, context);
+        } else if failure.reason == Reason::Credentials {
+            let attempt = Attempt {
+                backend: failure.backend,
+                ..self.attempt()
+            };
+            let outcomes = &context.placement.user_table().outcomes;
+            outcomes.record_rejected_login(attempt, self.client_ip(), context.now);
         }
     }
 

@@ -945,4 +945,48 @@ pub static SITUATIONS: &[Situation] = &[
         stage.lose_storage(1, BackendUse::Unused);
         stage.users.fate = |visit| (visit.backend != 1).then_some(Served);
     }),
+    fault(
+        "backend has lost its users",
+        Partly,
+        Cause::LoginsRejected,
+        Backend(1),
+        |stage| {
+            stage.users.fate = |visit| (visit.backend != 1).then_some(Served);
+            stage.incident = |moment| moment.reject(5, 5, true);
+        },
+    ),
+    fault(
+        "backend has lost its users, and each proxy sees two",
+        Partly,
+        Cause::LoginsRejected,
+        Backend(1),
+        |stage| {
+            stage.users.fate = |visit| (visit.backend != 1).then_some(Served);
+            stage.incident = |moment| moment.reject(6, 6, true);
+        },
+    ),
+    harmless("four users with old passwords on many devices", |stage| {
+        stage.users.fate = |visit| (visit.backend != 1).then_some(Served);
+        stage.incident = |moment| moment.reject(4, 20, true);
+    }),
+    harmless("four offices with old passwords", |stage| {
+        stage.users.fate = |visit| (visit.backend != 1).then_some(Served);
+        stage.incident = |moment| moment.reject(20, 4, true);
+    }),
+    harmless("strangers guess at a quiet backend", |stage| {
+        stage.users.fate = |visit| (visit.backend != 1).then_some(Served);
+        stage.incident = |moment| moment.reject(20, 20, false);
+    }),
+    harmless("old passwords, while one proxy serves others", |stage| {
+        stage.users.fate = |visit| (visit.proxy == 0).then_some(Served);
+        stage.incident = |moment| moment.reject(20, 20, true);
+    }),
+    harmless("old passwords, while mail arrives", |stage| {
+        stage.users.protocols = &["lmtp"];
+        stage.incident = |moment| moment.reject(20, 20, true);
+    }),
+    harmless("users restored, and traffic dips", |stage| {
+        stage.history = &[("backend has lost its users", 30), ("healthy", 2)];
+        stage.users.fate = |_| None;
+    }),
 ];

@@ -74,6 +74,33 @@ pub struct Stage {
     pub username_hash: &'static str,
     /// The situations between [`ONSET`] and this one, each with its seconds.
     pub history: &'static [(&'static str, u64)],
+    /// What else each proxy sees in each second.
+    pub incident: fn(&Moment<'_>),
+}
+
+/// One second at one proxy.
+pub struct Moment<'a> {
+    pub proxy: usize,
+    pub second: u64,
+    pub now: Mono,
+    pub log: &'a Outcomes,
+}
+
+impl Moment<'_> {
+    /// The second backend rejects one of so many `users`, who share so many `addresses`.
+    pub fn reject(&self, users: u64, addresses: u64, are_known: bool) {
+        let turn = self.second * 3 + self.proxy as u64;
+        let client = IpAddr::from([203, 0, 113, 10 + (turn % addresses) as u8]);
+        let attempt = Attempt {
+            user: (turn % users) as u32,
+            backend: Some(backend(1)),
+            protocol: "imap",
+        };
+        self.log
+            .clients
+            .remember(attempt.user, if are_known { client } else { HOME });
+        self.log.record_rejected_login(attempt, client, self.now);
+    }
 }
 
 impl Stage {
@@ -107,6 +134,7 @@ impl Stage {
             is_upgraded: false,
             username_hash: "%Lu",
             history: &[],
+            incident: |_| {},
         }
     }
 
@@ -267,6 +295,14 @@ impl Model {
             for crowd in stage.strangers.iter().chain([&stage.users]) {
                 self.serve(crowd, stage);
             }
+            for (proxy, log) in self.logs.iter().enumerate() {
+                (stage.incident)(&Moment {
+                    proxy,
+                    second: self.now,
+                    now: Mono(self.now * Mono::SECOND),
+                    log,
+                });
+            }
         }
         let verdict = judge(&self.evidence(stage), self.previous.as_ref());
         self.previous
@@ -350,6 +386,7 @@ impl Model {
             let evidence = ProxyEvidence {
                 outcomes: self.logs[index].rows(Mono(self.now * Mono::SECOND)),
                 earlier_outcomes: self.logs[index].earlier_rows(Mono(self.now * Mono::SECOND)),
+                rejected_logins: self.logs[index].rejected_logins(Mono(self.now * Mono::SECOND)),
                 knows_clients: !self.logs[index].clients.is_empty(),
                 proven_services: self.logs[index].proven_services(),
                 ..state.clone()

@@ -1,0 +1,70 @@
+//! The rule for a backend whose passdb has lost its users. Each single rejection looks like a wrong password.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::document::{Answer, Cause};
+use super::evidence::TierEvidence;
+use super::silence::Silences;
+use super::symptom::{Place, Symptom};
+use homing_core::rejected_logins::FEWEST_REJECTED;
+use homing_wire::outcomes::{QUIET, RejectedLogin, UserSample, WINDOW};
+
+/// The backends that have rejected enough known clients since their last success, and still do.
+pub(super) fn symptoms(tier: &TierEvidence) -> Vec<Symptom<'_>> {
+    let silences = Silences::of(tier);
+    let vacated = tier.backends(false);
+    let mut by_backend = BTreeMap::<_, Vec<_>>::new();
+    for login in tier
+        .proxies
+        .iter()
+        .flat_map(|(_, proxy)| &proxy.rejected_logins)
+    {
+        let place = Place::Backend(login.backend);
+        let silence = silences.of_logins(place).min(silences.of_deliveries(place));
+        if silence >= QUIET && login.age <= silence && !vacated.contains(&login.backend) {
+            by_backend.entry(login.backend).or_default().push(login);
+        }
+    }
+    by_backend
+        .values()
+        .filter_map(|logins| symptom(logins, tier))
+        .collect()
+}
+
+/// Judges the `logins` of one backend.
+fn symptom<'a>(logins: &[&RejectedLogin], tier: &TierEvidence) -> Option<Symptom<'a>> {
+    let failing = users_at_own_networks(logins);
+    if failing.count() < FEWEST_REJECTED as u64 || logins.iter().all(|login| login.age >= WINDOW) {
+        return None;
+    }
+    let oldest = logins.iter().max_by_key(|login| login.age)?;
+    let id = oldest.backend;
+    let mut backends = tier.members().flat_map(|(_, proxy)| &proxy.backends);
+    Some(Symptom {
+        detail: "check the passdb and the userdb".to_owned(),
+        failing,
+        stranded: backends
+            .find(|backend| backend.id == id)
+            .map_or(0, |backend| backend.users),
+        since: Some(tier.now.saturating_sub(oldest.age)),
+        ..Symptom::new(
+            Place::Backend(id),
+            Answer::No,
+            Cause::LoginsRejected,
+            "known users are rejected, and nobody is served, at {}",
+            &format!("homing backend show {id}"),
+        )
+    })
+}
+
+/// Distinct users of whom no two share a network. One office may come through all proxies.
+fn users_at_own_networks(logins: &[&RejectedLogin]) -> UserSample {
+    let mut networks = BTreeSet::new();
+    let mut ages = BTreeMap::new();
+    for login in logins {
+        if !ages.contains_key(&login.user) && networks.insert(login.network) {
+            ages.insert(login.user, login.age);
+        }
+    }
+    UserSample::new(u32::MAX, ages.into_iter().collect())
+}
