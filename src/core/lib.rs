@@ -39,6 +39,7 @@
 //! | [`times`] | how long the last checks and logins took |
 //! | [`outcomes`] | which users were served or have failed in the last minute |
 //! | [`rejected_logins`] | the known clients that each backend has rejected lately |
+//! | [`listener_faults`] | connections that have failed before they named a user |
 //! | [`availability`] | whether everybody can log in |
 //! | [`split`] | which proxies this one does not reach, and when that is logged |
 //! | [`stats`] | what serving cores count |
@@ -67,6 +68,7 @@ pub mod home_records;
 pub mod homes;
 pub mod host_names;
 pub mod kick_cause;
+pub mod listener_faults;
 pub mod locators;
 pub mod log_limit;
 pub mod lookup;

@@ -78,13 +78,13 @@ impl SampleGate {
 
 /// The first and the latest of a series of failures.
 #[derive(Clone, Copy, Debug)]
-struct Streak {
-    first: Mono,
-    last: Mono,
+pub(crate) struct Streak {
+    pub first: Mono,
+    pub last: Mono,
 }
 
 impl Streak {
-    fn new(now: Mono) -> Streak {
+    pub fn new(now: Mono) -> Streak {
         Streak {
             first: now,
             last: now,
@@ -92,11 +92,17 @@ impl Streak {
     }
 
     /// Adds a failure, which begins a new series after a `pause`.
-    fn extend(&mut self, now: Mono, pause: u64) {
+    pub fn extend(&mut self, now: Mono, pause: u64) {
         if now.since(self.last) >= pause {
             self.first = now;
         }
         self.last = now;
+    }
+
+    /// Whether clients have been turned away for more than a moment, and still are.
+    pub fn lasts(&self, now: Mono) -> bool {
+        self.last.since(self.first) >= Rejections::LASTING
+            && now.since(self.last) < Rejections::PAUSE
     }
 }
 
@@ -367,9 +373,9 @@ pub struct Rejections(BTreeMap<Fault, Streak>);
 
 impl Rejections {
     /// A fault is over after this time without a rejection.
-    const PAUSE: u64 = 20 * Mono::SECOND;
+    pub(crate) const PAUSE: u64 = 20 * Mono::SECOND;
     /// A restart of Dovecot's auth, or a burst of clients, is over sooner.
-    const LASTING: u64 = 5 * Mono::SECOND;
+    pub(crate) const LASTING: u64 = 5 * Mono::SECOND;
 
     /// Notes that `fault` has turned a client away.
     pub fn record(&mut self, fault: Fault, now: Mono) {
@@ -381,10 +387,7 @@ impl Rejections {
 
     /// The faults that go on, each with its duration in seconds.
     pub fn lasting(&self, now: Mono) -> Vec<(Fault, u64)> {
-        let lasts = |streak: &Streak| {
-            streak.last.since(streak.first) >= Self::LASTING && now.since(streak.last) < Self::PAUSE
-        };
-        let lasting = self.0.iter().filter(|(_, streak)| lasts(streak));
+        let lasting = self.0.iter().filter(|(_, streak)| streak.lasts(now));
         lasting
             .map(|(fault, streak)| (*fault, now.since(streak.first) / Mono::SECOND))
             .collect()

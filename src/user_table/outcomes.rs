@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use crossbeam::utils::CachePadded;
 use homing_core::Mono;
+use homing_core::listener_faults::ListenerFaults;
 use homing_core::outcomes::{Attempt, OutcomeLog, Rejections, SampleGate};
 use homing_core::rejected_logins::RejectedLogins;
 use homing_mail::penalty::network;
@@ -29,6 +30,8 @@ pub struct Outcomes {
     pub clients: KnownClients,
     /// Clients that were turned away before they named a user.
     pub rejections: Mutex<Rejections>,
+    /// Connections that have failed by a missing PROXY header, TLS, or `allow`.
+    pub listener_faults: Mutex<ListenerFaults>,
 }
 
 impl Default for Outcomes {
@@ -39,6 +42,7 @@ impl Default for Outcomes {
             rejected_logins: Mutex::default(),
             clients: KnownClients::default(),
             rejections: Mutex::default(),
+            listener_faults: Mutex::default(),
         }
     }
 }
@@ -158,6 +162,7 @@ impl Transfer for Outcomes {
             proven,
             clients,
             rejections: _,
+            listener_faults: _,
             rejected_logins: _,
         } = self;
         let proven = proven.lock().stored();

@@ -39,6 +39,8 @@ pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
         rejections.push((Fault::Ring, facts.ring.unsynced));
     }
     let verdict = daemon.verdict.younger_than(CONTINUITY, clock::mono());
+    let listener_faults = outcomes.listener_faults.lock().current(clock::mono());
+    let of_listeners = listener_faults.into_iter().map(ProxyWarning::from);
     let evidence = ProxyEvidence {
         standing: standing(&facts, is_new),
         awaits_rules: facts.ring.rules.obstacle.is_some(),
@@ -58,7 +60,7 @@ pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
         rejections,
         backends: backends(daemon, &config),
         closed_tags: closed_tags(&facts.tags),
-        warnings: facts.hazards().map(warning).collect(),
+        warnings: of_listeners.chain(facts.hazards().map(warning)).collect(),
         watched,
     };
     evidence.fit(clock::real().0)
@@ -167,6 +169,7 @@ fn warning(objection: Objection) -> ProxyWarning {
             "" => "homing events".to_owned(),
             command => command.to_owned(),
         },
+        cause: None,
         text: objection.text,
     }
 }

@@ -83,6 +83,7 @@ macro_rules! causes {
 causes! {
     ProxyFenced: "proxy_fenced", "fenced", "A proxy has no lease, or the other proxies reject it.";
     CertificateInvalid: "certificate_invalid", "bad certificate", "A certificate has expired, or peers reject it.";
+    HeadersStopped: "proxy_headers_stopped", "no PROXY header", "A load balancer has stopped sending PROXY headers.";
     BackendFull: "backend_full", "full", "A backend serves its sessions, but takes no new ones.";
     BackendTls: "backend_tls", "TLS fails", "TLS with a backend fails.";
     BackendUnreachable: "backend_unreachable", "unreachable", "A backend accepts no connections, or does not respond.";
@@ -105,6 +106,9 @@ causes! {
     BackendUnlisted: "backend_unlisted", "not configured", "The ring has a backend that no configuration lists.";
     NoFailover: "no_failover", "no failover", "A safeguard or a setting keeps a backend from its failover or return.";
     ManualOverride: "manual_override", "manual override", "Health checks do not change the state of a backend.";
+    HeadersMissing: "proxy_headers_missing", "no PROXY header", "Some connections of a load balancer lack the header.";
+    CertificateRejected: "certificate_rejected", "certificate rejected", "A client has rejected a proxy's certificate.";
+    NotAllowed: "not_allowed", "not in allow", "The `allow` of a listener lacks a client, such as an MTA.";
     #[serde(other)]
     ProxyWarning: "proxy_warning", "warning", "Any other fault that a proxy reports.";
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::document::{Answer, UnknownProxy};
+use super::document::{Answer, Cause, UnknownProxy};
 use super::silence::Pause;
 use super::watched::Watched;
 use crate::ring_report::{MAX_ROW_BYTES, fitting};
@@ -92,11 +92,14 @@ pub struct BackendEvidence {
     pub exception: Option<RecoveryException>,
 }
 
-/// A fault in a proxy's own state, which shows without any client.
+/// A fault that a proxy finds by itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProxyWarning {
     /// What the fault means for the clients of this proxy.
     pub answer: Answer,
+    /// The kind of fault. `None`: [`Cause::ProxyWarning`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<Cause>,
     /// The fault in words.
     pub text: String,
     /// The command that tells more.

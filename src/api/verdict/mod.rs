@@ -8,6 +8,7 @@
 //! | `evidence`, `watched` | what each proxy reports |
 //! | `outcomes`, `unproven`, `silence`, `lost_users` | the rules for real logins and deliveries |
 //! | `backends`, `tls_checks`, `proxies`, `certificates`, `aliases` | the rules that need no clients |
+//! | `listeners` | the rules for connections that name no user |
 //! | `recovery` | why health leaves a backend as it is |
 //! | `symptom` | what a rule finds at one backend or proxy |
 //! | `judge` | joins the symptoms |
@@ -19,6 +20,7 @@ mod certificates;
 mod document;
 mod evidence;
 mod judge;
+mod listeners;
 mod lost_users;
 mod outcomes;
 mod proxies;

@@ -151,7 +151,7 @@ fn own_faults<'a>(
         ..Symptom::new(
             place,
             warning.answer.min(worst),
-            Cause::ProxyWarning,
+            warning.cause.unwrap_or(Cause::ProxyWarning),
             "{}",
             &warning.next_command,
         )

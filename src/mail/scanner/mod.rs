@@ -177,6 +177,12 @@ impl Scanner {
         }
     }
 
+    /// Whether a submission backend's first reply after the login was 421, as Dovecot's is when its relay is down.
+    #[inline]
+    pub fn began_with_421(&self) -> bool {
+        matches!(&self.framing, Framing::Smtp(scanner) if scanner.began_with_421())
+    }
+
     /// Whether the session uses COMPRESS.
     pub fn is_compressed(&self) -> bool {
         matches!(&self.framing, Framing::Commands(scanner) if scanner.exchange.is_compressed())

@@ -64,6 +64,16 @@ enum Helo {
     FollowedByEhlo,
 }
 
+/// The backend's first reply after the login.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum FirstReply {
+    Awaited,
+    /// 421: the service is not available.
+    Unavailable,
+    #[default]
+    Other,
+}
+
 /// An upgrade does not carry the fields that serde skips, so the format of a moved session stays that of earlier
 /// releases. Without them the scanner is as strict as those releases.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -104,6 +114,8 @@ pub(crate) struct SmtpScanner {
     /// The client's line, once it is longer than `head`.
     #[serde(skip)]
     long_bdat: BdatLine,
+    #[serde(skip)]
+    first_reply: FirstReply,
 }
 
 impl SmtpScanner {
@@ -127,6 +139,7 @@ impl SmtpScanner {
             doubt: None,
             has_bare_cr: false,
             long_bdat: BdatLine::default(),
+            first_reply: FirstReply::Awaited,
         }
     }
 
@@ -145,6 +158,11 @@ impl SmtpScanner {
     /// See [`super::Scanner::is_at_rest`].
     pub fn is_at_rest(&self) -> bool {
         self.is_between_commands() && self.unanswered == 0 && self.reply_length == 0
+    }
+
+    /// See [`super::Scanner::began_with_421`].
+    pub fn began_with_421(&self) -> bool {
+        self.first_reply == FirstReply::Unavailable
     }
 
     /// Whether a reply of the proxy's own can follow what the backend has sent.
@@ -235,6 +253,12 @@ impl SmtpScanner {
         self.is_reply_continued = separator == b'-';
         if self.is_reply_continued {
             return Ok(());
+        }
+        if self.first_reply == FirstReply::Awaited {
+            self.first_reply = match &code {
+                b"421" => FirstReply::Unavailable,
+                _ => FirstReply::Other,
+            };
         }
         self.unanswered = self.unanswered.saturating_sub(1);
         self.is_answered = true;

@@ -93,6 +93,11 @@ impl Session {
         self.login.as_ref().is_some_and(|login| login.follows_rules)
     }
 
+    /// When the client has connected.
+    pub fn began(&self) -> Duration {
+        self.begin
+    }
+
     /// Where the connection comes from, as long as that stays so.
     pub fn shared_origin(&self) -> Arc<Origin> {
         Arc::clone(&self.origin)

@@ -10,6 +10,7 @@ mod upgrade_state;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -172,6 +173,8 @@ pub(super) struct Service {
     pub auth_headers: Secret,
     pub client_certificate: CertificateDemand,
     pub faulty_balancers: Arc<FaultyBalancers>,
+    /// When a login is next recorded as a sign that the listener works, in monotonic nanoseconds.
+    pub next_login_sample: AtomicU64,
 }
 
 impl Service {
@@ -559,6 +562,7 @@ impl ServiceBuilder {
             auth_headers: self.password_check.headers_with(&spec.auth_headers),
             client_certificate: spec.client_certificate,
             faulty_balancers: Arc::clone(&self.faulty_balancers),
+            next_login_sample: AtomicU64::new(0),
             password_check: self.password_check.clone(),
         }
     }

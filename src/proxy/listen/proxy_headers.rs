@@ -16,8 +16,10 @@ use crate::config::Service;
 use crate::origin::Peer;
 use crate::token::Token;
 use homing_core::Mono;
+use homing_core::listener_faults::Ends;
 use homing_os::driver::{Driver, Sock};
 use homing_settings::Haproxy;
+use homing_user_table::outcomes::Outcomes;
 
 /// Connections that may wait for their header. A load balancer sends it with its first packet.
 const MAX_WAITING_HEADERS: usize = 4096;
@@ -45,8 +47,10 @@ enum Look {
     Whole(Header),
     /// Nothing, or a part of it.
     Partial(bool),
-    /// There will be none; `None`: the load balancer has gone, as its health checks do.
-    Never(Option<&'static str>),
+    /// Other data has come, for this reason no header.
+    Invalid(&'static str),
+    /// The load balancer has gone, as its health checks do.
+    Gone,
 }
 
 impl Arrivals {
@@ -58,12 +62,15 @@ impl Arrivals {
         addresses: (SocketAddr, SocketAddr),
         now: Mono,
         io: &mut dyn Driver,
+        outcomes: &Outcomes,
     ) -> Option<Known> {
         let balancer = addresses.0.ip();
         let is_partial = match look(fd.as_fd()) {
             Look::Whole(header) => return Some(known(fd, service, addresses, header)),
             Look::Partial(is_partial) => is_partial,
-            Look::Never(why) => {
+            Look::Gone => return None,
+            Look::Invalid(why) => {
+                record_headerless(addresses, outcomes, now);
                 complain(&service, balancer, why);
                 return None;
             }
@@ -72,7 +79,7 @@ impl Arrivals {
             complain(
                 &service,
                 balancer,
-                Some("thousands of them wait for their PROXY header"),
+                "thousands of them wait for their PROXY header",
             );
             return None;
         }
@@ -93,7 +100,13 @@ impl Arrivals {
     }
 
     /// Something has come, or the load balancer has gone.
-    pub fn readable(&mut self, key: usize, io: &mut dyn Driver) -> Option<Known> {
+    pub fn readable(
+        &mut self,
+        key: usize,
+        now: Mono,
+        io: &mut dyn Driver,
+        outcomes: &Outcomes,
+    ) -> Option<Known> {
         let arrival = self.waiting.get_mut(key)?;
         match look(io.fd(arrival.sock)) {
             Look::Partial(false) => {
@@ -110,8 +123,13 @@ impl Arrivals {
                 let it = self.waiting.remove(key);
                 Some(known(fd, it.service, it.addresses, header))
             }
-            Look::Never(why) => {
+            Look::Gone => {
+                self.end(key, io);
+                None
+            }
+            Look::Invalid(why) => {
                 let it = self.end(key, io);
+                record_headerless(it.addresses, outcomes, now);
                 complain(&it.service, it.addresses.0.ip(), why);
                 None
             }
@@ -125,7 +143,7 @@ impl Arrivals {
         for key in late {
             let it = self.end(key, io);
             let why = "no PROXY header came within haproxy_timeout";
-            complain(&it.service, it.addresses.0.ip(), Some(why));
+            complain(&it.service, it.addresses.0.ip(), why);
         }
         for (_, arrival) in self.waiting.iter_mut().filter(|(_, it)| it.is_partial) {
             arrival.is_partial = false;
@@ -152,11 +170,17 @@ impl Arrivals {
     }
 }
 
-/// Says once what is wrong with a load balancer. `None`: nothing is.
-fn complain(service: &Service, balancer: IpAddr, why: Option<&'static str>) {
-    if let Some(why) = why
-        && service.faulty_balancers.is_news(balancer)
-    {
+fn record_headerless((peer, listener): (SocketAddr, SocketAddr), outcomes: &Outcomes, now: Mono) {
+    let ends = Ends {
+        peer: peer.ip(),
+        listener,
+    };
+    outcomes.listener_faults.lock().record_headerless(ends, now);
+}
+
+/// Says once what is wrong with a load balancer.
+fn complain(service: &Service, balancer: IpAddr, why: &str) {
+    if service.faulty_balancers.is_news(balancer) {
         tracing::warn!(
             "a connection from {} was closed: {why}. It is in haproxy_trusted_networks, and the listener has \
              haproxy = true: its load balancer must send the header (HAProxy: send-proxy-v2)",
@@ -192,19 +216,19 @@ fn look(fd: BorrowedFd<'_>) -> Look {
         &mut bytes,
         MsgFlags::MSG_PEEK | MsgFlags::MSG_DONTWAIT,
     ) {
-        Ok(0) => return Look::Never(None),
+        Ok(0) => return Look::Gone,
         Ok(seen) => seen,
         Err(Errno::EAGAIN | Errno::EINTR) => return Look::Partial(false),
-        Err(_) => return Look::Never(None),
+        Err(_) => return Look::Gone,
     };
     match read(&bytes[..seen]) {
         Ok(None) => Look::Partial(true),
-        Err(why) => Look::Never(Some(why)),
+        Err(why) => Look::Invalid(why),
         Ok(Some((header, length))) => {
             // It is there, so all of it comes at once.
             match recv(fd.as_raw_fd(), &mut bytes[..length], MsgFlags::MSG_DONTWAIT) {
                 Ok(taken) if taken == length => Look::Whole(header),
-                _ => Look::Never(None),
+                _ => Look::Gone,
             }
         }
     }

@@ -7,7 +7,7 @@ use homing_mail::Secret;
 use homing_mail::hello::{HelloProgress, newest_version};
 use homing_mail::log::elements;
 use homing_os::tcp::has_closed;
-use homing_tls::{Tls, TlsError, client_identity};
+use homing_tls::{Tls, TlsError, TlsErrorKind, client_identity};
 use rustls::ServerConnection;
 
 use super::handshake::{Handshake, HandshakeFailure, choose_records};
@@ -249,6 +249,11 @@ impl Login {
             .link
             .counts()
             .handshake(protocol, self.offered_tls, why.reason());
+        if let HandshakeFailure::Tls(error) = why
+            && error.kind() == TlsErrorKind::CertificateRejected
+        {
+            self.record_rejected_certificate(context);
+        }
         let name = protocol.process_name();
         let offered = self.offered_tls.unwrap_or("no TLS");
         let who = elements(self.session.credentials(), self.session.origin());

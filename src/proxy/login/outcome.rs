@@ -1,11 +1,15 @@
 //! What a login adds to the verdict of the tier: a success, a failure, or a long wait.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use homing_core::Mono;
 use homing_core::availability::LONG_WAIT;
 use homing_core::failures::{Failure, Reason};
+use homing_core::listener_faults::{Ends, ListenerFault};
 use homing_core::outcomes::Attempt;
 use homing_mail::log::BackendFailureKind;
+use homing_settings::Haproxy;
 use homing_wire::outcomes::{Fault, UserOutcome, sample_hash};
 
 use super::state::Login;
@@ -13,6 +17,8 @@ use crate::thread::context::SessionContext;
 
 /// A server that owes its response to a password for this long hangs. Dovecot delays a wrong one by up to 17 s.
 const HUNG: Duration = Duration::from_secs(20);
+/// A listener for load balancers records one login in this time, so that the others take no lock.
+const LOGIN_SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Login {
     /// Records a login that the backend has accepted, `took` after the password.
@@ -24,6 +30,42 @@ impl Login {
         if took > LONG_WAIT && !self.session.is_delay_provokable() {
             outcomes.record(attempt, UserOutcome::Failed(Fault::Slow), context.now);
         }
+        let service = &self.client.service;
+        if service.haproxy != Haproxy::No
+            && context.now.0 >= service.next_login_sample.load(Relaxed)
+        {
+            self.record_working_listener(context);
+        }
+    }
+
+    #[cold]
+    fn record_working_listener(&self, context: &SessionContext<'_>) {
+        let service = &self.client.service;
+        let next = context.now + LOGIN_SAMPLE_INTERVAL;
+        service.next_login_sample.store(next.0, Relaxed);
+        let [peer, listener] = self.session.origin().socket;
+        let ends = Ends {
+            peer: peer.ip(),
+            listener,
+        };
+        let header = service
+            .is_balancer(ends.peer)
+            .then(|| Mono(0) + self.session.began());
+        let faults = &context.placement.user_table().outcomes.listener_faults;
+        faults.lock().record_login(ends, header, context.now);
+    }
+
+    /// Records that the client has rejected this proxy's certificate.
+    pub(super) fn record_rejected_certificate(&self, context: &SessionContext<'_>) {
+        let [_, listener] = self.session.origin().socket;
+        let ends = Ends {
+            peer: self.client_ip(),
+            listener,
+        };
+        let faults = &context.placement.user_table().outcomes.listener_faults;
+        faults
+            .lock()
+            .record(ListenerFault::CertificateRejected, ends, context.now);
     }
 
     /// Notes why a login is tried again. Dovecot delays each temporary failure, and many clients leave before the last.

@@ -264,6 +264,9 @@ impl Relay {
         context: &mut SessionContext<'_>,
     ) -> ClientEnd {
         self.count_bytes(context);
+        if self.scanner.began_with_421() {
+            self.record_421(context);
+        }
         if how == BackendClose::AtOnce {
             close_at_once(&self.backend, context.io);
             return self.client;

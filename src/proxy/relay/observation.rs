@@ -1,9 +1,13 @@
-//! What operators see of a session: its traffic, and its trace.
+//! What operators see of a session: its traffic, its trace, and a failure right after its login.
 
 use std::ops::ControlFlow::{self, Continue};
+use std::time::Duration;
 
-use homing_core::Mono;
+use homing_core::failures::{Failure, Reason, Trouble};
+use homing_core::outcomes::Attempt;
+use homing_core::{Mono, Via};
 use homing_mail::scanner::Scanner;
+use homing_wire::outcomes::{Fault, UserOutcome, sample_hash};
 use homing_wire::traffic::TrafficCounts;
 
 use super::session::{Relay, RelayEnd};
@@ -11,6 +15,9 @@ use crate::sockets::buffers::Side;
 use crate::thread::context::SessionContext;
 use crate::trace::SessionTrace;
 use crate::traffic::Party;
+
+/// Dovecot gives up on its relay after 30 s. A 421 that comes much later is for a client that has said nothing.
+const RELAY_FAILS_WITHIN: Duration = Duration::from_secs(45);
 
 impl Relay {
     /// The bytes sent to the backend and to the client, modulo 2^32. Far fewer pass between two counts.
@@ -55,6 +62,40 @@ impl Relay {
             .proxy
             .traffic
             .count(context.link.thread, &party, counts, context.now);
+    }
+
+    /// Counts a session that has got nothing but a 421 as a failed login. Its password was right, so it is no stranger's.
+    #[cold]
+    pub(super) fn record_421(&self, context: &SessionContext<'_>) {
+        let live = self.entered.live();
+        if context.now.duration_since(live.since) > RELAY_FAILS_WITHIN {
+            return;
+        }
+        let about = &live.about;
+        let policy = &self.client.service.policy;
+        let attempt = Attempt {
+            user: sample_hash(&policy.names.mailbox(&about.user)),
+            backend: Some(about.backend),
+            protocol: policy.protocol.name(),
+        };
+        let outcomes = &context.placement.user_table().outcomes;
+        outcomes.record(
+            attempt,
+            UserOutcome::Failed(Fault::BackendError),
+            context.now,
+        );
+        let failure = Failure {
+            user: String::from_utf8_lossy(&about.user).into_owned(),
+            tag: String::from_utf8_lossy(about.tag.as_deref().unwrap_or_default()).into_owned(),
+            reason: Reason::Backend(Trouble::Other),
+            why: "421 right after the login: check the backend's submission relay".to_owned(),
+            protocol: attempt.protocol.to_owned(),
+            client: Some(about.client),
+            server: Some(self.local.to_canonical()),
+            backend: attempt.backend,
+            via: Via::Proxy,
+        };
+        context.placement.failed(failure, context.now);
     }
 
     /// An operator traces a user whose session this may be.

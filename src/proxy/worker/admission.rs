@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_core::failures::Reason;
+use homing_core::listener_faults::{Ends, ListenerFault};
 use homing_core::log_limit::left_out;
 use homing_core::{Mono, say};
 use homing_mail::login_slots::{LoginSlots, Urgency};
@@ -161,6 +162,14 @@ impl Worker {
             return false;
         };
         let is_allowed = is_in(&service.spec.allow, client);
+        if !is_allowed {
+            let ends = Ends {
+                peer: client,
+                listener,
+            };
+            let faults = &self.thread.placement.user_table().outcomes.listener_faults;
+            faults.lock().record(ListenerFault::NotAllowed, ends, now);
+        }
         if !is_allowed && let Some(more) = self.log.allow(now) {
             let name = service.spec.protocol.name();
             let more = left_out(more);
@@ -210,10 +219,15 @@ impl Worker {
         if !service.is_balancer(addresses.0.ip()) {
             return self.enqueue((fd, service, Peer::direct(addresses)), arrived);
         }
-        if let Some(known) =
-            self.arrivals
-                .begin(fd, service, addresses, arrived, &mut *self.thread.io)
-        {
+        let outcomes = &self.thread.placement.user_table().outcomes;
+        if let Some(known) = self.arrivals.begin(
+            fd,
+            service,
+            addresses,
+            arrived,
+            &mut *self.thread.io,
+            outcomes,
+        ) {
             self.enqueue(known, arrived);
         }
     }

@@ -333,7 +333,8 @@ impl Worker {
             }
             Token::Auth(key) => return self.thread.checks.happened(key, event, io, now),
             Token::Balancer(key) => {
-                if let Some(known) = self.arrivals.readable(key, io) {
+                let outcomes = &self.thread.placement.user_table().outcomes;
+                if let Some(known) = self.arrivals.readable(key, now, io, outcomes) {
                     self.enqueue(known, clock::mono());
                 }
                 return;

@@ -8,6 +8,7 @@ use homing_api::ring_report::NoAnswer;
 use homing_api::verdict::Answer::{AtRisk, No, Partly};
 use homing_api::verdict::{Answer, BackendUse, Cause, CertificateUse, CheckResult, Standing};
 use homing_core::failures::Reason;
+use homing_core::listener_faults::ListenerFault;
 use homing_wire::home::HomeFault;
 use homing_wire::outcomes::UserOutcome::{Failed, FailedNewClient, FailedUnproven, Served};
 use homing_wire::outcomes::{Fault, UserOutcome};
@@ -988,5 +989,64 @@ pub static SITUATIONS: &[Situation] = &[
     harmless("users restored, and traffic dips", |stage| {
         stage.history = &[("backend has lost its users", 30), ("healthy", 2)];
         stage.users.fate = |_| None;
+    }),
+    fault(
+        "submission relay is down",
+        Partly,
+        Cause::LoginsFail,
+        Backend(1),
+        |stage| {
+            stage.users.protocols = &["imap", "submission"];
+            stage.incident = |moment| moment.answer_421(20);
+            stage.users.fate =
+                |visit| (visit.backend != 1 || visit.protocol == "imap").then_some(Served);
+        },
+    ),
+    harmless("one sender gets 421", |stage| {
+        stage.incident = |moment| moment.answer_421(1);
+    }),
+    harmless("load balancer", |stage| {
+        stage.incident = |moment| moment.log_in_through(0, 993);
+    }),
+    fault(
+        "load balancer stops its headers at one port",
+        Partly,
+        Cause::HeadersStopped,
+        AllProxies,
+        |stage| {
+            stage.history = &[("load balancer", 1)];
+            stage.incident = |moment| {
+                moment.omit_header();
+                moment.log_in_through(0, 995);
+            };
+        },
+    ),
+    harmless("trusted host has never sent a header", |stage| {
+        stage.incident = |moment| moment.omit_header();
+    }),
+    harmless("another load balancer serves the listener", |stage| {
+        stage.history = &[("load balancer", 1)];
+        stage.incident = |moment| {
+            moment.omit_header();
+            moment.log_in_through(1, 993);
+        };
+    }),
+    harmless(
+        "only the checks of a load balancer lack the header",
+        |stage| {
+            stage.history = &[
+                ("trusted host has never sent a header", 10),
+                ("load balancer", 1),
+            ];
+            stage.incident = |moment| moment.omit_header();
+        },
+    ),
+    harmless("clients reject the certificate", |stage| {
+        stage.users.fate = |_| None;
+        stage.incident = |moment| moment.fail_connection(ListenerFault::CertificateRejected);
+    }),
+    harmless("allow lacks an MTA", |stage| {
+        stage.users.fate = |_| None;
+        stage.incident = |moment| moment.fail_connection(ListenerFault::NotAllowed);
     }),
 ];

@@ -8,12 +8,13 @@ use homing_api::verdict::{
     ProxyEvidence, TierEvidence, TlsCheckFailure, UnknownProxy, Verdict, WatchedCertificate, judge,
 };
 use homing_core::Mono;
+use homing_core::listener_faults::{Ends, ListenerFault};
 use homing_core::outcomes::Attempt;
 use homing_core::user_hash::Template;
 use homing_user_table::outcomes::Outcomes;
 use homing_user_table::proven::TableEntry;
 use homing_wire::identity::BackendId;
-use homing_wire::outcomes::{UserOutcome, sample_hash};
+use homing_wire::outcomes::{Fault, UserOutcome, sample_hash};
 use homing_wire::upgrade::Features;
 use homing_wire::upgrade_state::{self, SectionWriter, Transfer, sections};
 
@@ -86,8 +87,55 @@ pub struct Moment<'a> {
     pub log: &'a Outcomes,
 }
 
+fn ends(host: u8, port: u16) -> Ends {
+    Ends {
+        peer: [198, 51, 100, 100 + host].into(),
+        listener: ([198, 51, 100, 1], port).into(),
+    }
+}
+
 impl Moment<'_> {
-    /// The second backend rejects one of so many `users`, who share so many `addresses`.
+    /// A client logs in at `port`, through the load balancer with this number.
+    pub fn log_in_through(&self, balancer: u8, port: u16) {
+        self.log.listener_faults.lock().record_login(
+            ends(balancer, port),
+            Some(self.now),
+            self.now,
+        );
+    }
+
+    /// The first load balancer sends data without a header to port 993.
+    pub fn omit_header(&self) {
+        self.log
+            .listener_faults
+            .lock()
+            .record_headerless(ends(0, 993), self.now);
+    }
+
+    pub fn fail_connection(&self, fault: ListenerFault) {
+        self.log
+            .listener_faults
+            .lock()
+            .record(fault, ends(0, 993), self.now);
+    }
+
+    /// The second backend accepts one of the `users` for submission, and then says 421.
+    pub fn answer_421(&self, users: u64) {
+        let name = format!("user{}@example.org", 1 + 3 * (self.second % users));
+        let attempt = Attempt {
+            user: sample_hash(name.as_bytes()),
+            backend: Some(backend(1)),
+            protocol: "submission",
+        };
+        for outcome in [
+            UserOutcome::Served,
+            UserOutcome::Failed(Fault::BackendError),
+        ] {
+            self.log.record(attempt, outcome, self.now);
+        }
+    }
+
+    /// The second backend rejects one of the `users`, who share the `addresses`.
     pub fn reject(&self, users: u64, addresses: u64, are_known: bool) {
         let turn = self.second * 3 + self.proxy as u64;
         let client = IpAddr::from([203, 0, 113, 10 + (turn % addresses) as u8]);
@@ -383,7 +431,7 @@ impl Model {
                 tier.unknown.push((UnknownProxy { proxy, reason }, since));
                 continue;
             }
-            let evidence = ProxyEvidence {
+            let mut evidence = ProxyEvidence {
                 outcomes: self.logs[index].rows(Mono(self.now * Mono::SECOND)),
                 earlier_outcomes: self.logs[index].earlier_rows(Mono(self.now * Mono::SECOND)),
                 rejected_logins: self.logs[index].rejected_logins(Mono(self.now * Mono::SECOND)),
@@ -391,6 +439,11 @@ impl Model {
                 proven_services: self.logs[index].proven_services(),
                 ..state.clone()
             };
+            let faults = self.logs[index]
+                .listener_faults
+                .lock()
+                .current(Mono(self.now * Mono::SECOND));
+            evidence.warnings.extend(faults.into_iter().map(Into::into));
             tier.proxies.push((proxy, evidence.fit(self.now)));
         }
         tier
