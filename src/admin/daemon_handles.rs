@@ -78,6 +78,7 @@ impl DaemonHandles {
             runs_operations: true,
             reads_dumps: true,
             gives_verdict: true,
+            gives_notes: true,
             reads_invocations: true,
             is_mail_only: serves_only_mail(&self.user_table.config().load()),
             has_homes: !self.user_table.homes.is_idle(&self.user_table.snapshot()),

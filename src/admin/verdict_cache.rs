@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use homing_api::verdict::Verdict;
 use homing_core::Mono;
+use homing_core::availability::Objection;
 use homing_os::clock;
 use parking_lot::Mutex;
 
@@ -23,6 +24,7 @@ pub struct VerdictCache(Mutex<Cached>);
 struct Cached {
     /// The verdict, and when it was made.
     latest: Option<(Arc<Verdict>, Mono)>,
+    objections: Vec<Objection>,
     next_refresh: Mono,
     wanted_until: Mono,
 }
@@ -58,6 +60,16 @@ impl VerdictCache {
         if let Some(verdict) = verdict {
             cached.latest = Some((verdict, now));
         }
+    }
+
+    /// Keeps what this proxy has found while it answered a query.
+    pub(crate) fn store_objections(&self, objections: Vec<Objection>) {
+        self.0.lock().objections = objections;
+    }
+
+    /// What this proxy has found for its last answer.
+    pub(crate) fn objections(&self) -> Vec<Objection> {
+        self.0.lock().objections.clone()
     }
 
     /// When the next query is due. `None`: nobody reads the cache.

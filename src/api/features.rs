@@ -24,6 +24,8 @@ pub struct Features {
     pub reads_dumps: bool,
     /// The daemon knows [`ShowVerdict`](crate::verdict::ShowVerdict).
     pub gives_verdict: bool,
+    /// The findings of the verdict have all that the rows of `HOMING-LOGINS` say.
+    pub gives_notes: bool,
     /// `HOMING-REQUEST` may carry the client's [command line](crate::command_line::ReportInvocation).
     pub reads_invocations: bool,
     /// The daemon serves mail clients, and has no listener for Dovecot's processes.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::Mono;
 use crate::members::Rejection;
 use crate::wording::Wording;
-use homing_wire::admin::topic::{REFUSES, UNAUTHENTICATED};
+use homing_wire::admin::phrases::{REFUSES, UNAUTHENTICATED};
 use homing_wire::dns_name::DnsName;
 use homing_wire::ring::MemberId;
 

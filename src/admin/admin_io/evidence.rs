@@ -4,11 +4,12 @@ use super::verdict::CONTINUITY;
 use super::watched;
 use crate::DaemonHandles;
 use homing_api::verdict::{
-    Answer, BackendEvidence, BackendUse, CheckResult, ProxyEvidence, ProxyWarning, Standing,
+    BackendEvidence, BackendUse, CheckResult, ProxyEvidence, ProxyWarning, Standing,
 };
-use homing_core::availability::{CanLogIn, Facts, Objection, Tag};
+use homing_core::availability::{Facts, Tag};
 use homing_core::health::{Decision, Row, State};
 use homing_core::pairs::PairRole;
+use homing_core::wording::Wording;
 use homing_mail::Protocol;
 use homing_mail::routed::RoutedProtocol;
 use homing_os::clock;
@@ -21,13 +22,20 @@ const STALLED: u64 = 10;
 /// A new process joins its ring and gets a lease within this many seconds. It searches for the others for 20.
 const START_TIME: u64 = 30;
 
+/// Also leaves this proxy's objections in the cache, for the notes of its next verdict.
+///
 /// Waits for the ring thread, so it is not for the admin thread.
 pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
     let view = daemon.ring_view();
     let started = daemon.process.status().started;
     let is_new = clock::real().0.saturating_sub(started) < START_TIME;
     let watched = watched::gather(daemon, view.as_ref(), is_new);
-    let (facts, _) = daemon.login_status_by(view);
+    let (mut facts, _) = daemon.login_status_by(view);
+    watched::drop_watched(&mut facts.certificates, &daemon.mail.tls);
+    daemon
+        .verdict
+        .store_objections(facts.objections(Wording::Current));
+    let objections = facts.objections(Wording::Released).into_iter();
     let config = daemon.user_table.config().current();
     let serves_dovecot = config
         .listeners
@@ -60,7 +68,9 @@ pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
         rejections,
         backends: backends(daemon, &config),
         closed_tags: closed_tags(&facts.tags),
-        warnings: of_listeners.chain(facts.hazards().map(warning)).collect(),
+        warnings: of_listeners
+            .chain(objections.filter_map(ProxyWarning::of))
+            .collect(),
         watched,
     };
     evidence.fit(clock::real().0)
@@ -156,20 +166,4 @@ fn closed_tags(tags: &[Tag]) -> Vec<String> {
     }
     let closed = tags.iter().filter(|tag| tag.is_wanted && tag.taking == 0);
     closed.map(|tag| tag.name.clone()).collect()
-}
-
-/// Unless a fault stops every login, only outcomes can tell whether users suffer from it.
-fn warning(objection: Objection) -> ProxyWarning {
-    ProxyWarning {
-        answer: match objection.everybody {
-            CanLogIn::No => Answer::No,
-            CanLogIn::Partly | CanLogIn::Yes => Answer::AtRisk,
-        },
-        next_command: match objection.next_command() {
-            "" => "homing events".to_owned(),
-            command => command.to_owned(),
-        },
-        cause: None,
-        text: objection.text,
-    }
 }

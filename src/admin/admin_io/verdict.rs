@@ -10,7 +10,7 @@ use homing_api::answer_encoding::AnswerEncoding;
 use homing_api::outcome::EvidenceQuery;
 use homing_api::requests::ApiError;
 use homing_api::ring_report::{Answers, NoAnswer};
-use homing_api::verdict::{Verdict, judge};
+use homing_api::verdict::{TierEvidence, Verdict, judge};
 use homing_core::Mono;
 use homing_os::clock;
 
@@ -60,7 +60,10 @@ impl AdminIo {
         let daemon = &self.setup.daemon;
         let unreachable = daemon.ring_history.lock().unreachable().clone();
         let previous = daemon.verdict.younger_than(CONTINUITY, self.now);
-        let tier = answers.map(|answers| answers.into_evidence(&unreachable, clock::real()));
+        let tier = answers.map(|answers| TierEvidence {
+            objections: daemon.verdict.objections(),
+            ..answers.into_evidence(&unreachable, clock::real())
+        });
         let verdict = tier
             .and_then(|tier| judge(&tier, previous.as_deref()))
             .map(Arc::new);

@@ -90,6 +90,27 @@ fn certificates(tls: &TlsStatus) -> Vec<WatchedCertificate> {
         .collect()
 }
 
+/// Drops the `warnings` that [`gather`] reports in full, so that no note repeats a finding.
+pub(super) fn drop_watched(warnings: &mut Vec<CertificateWarning>, tls: &TlsStatus) {
+    // The findings may lack some, and the notes count all.
+    if warnings.len() > Watched::MAX_CUSTOMERS {
+        return;
+    }
+    let is_served = |file: &Path| {
+        tls.watch
+            .list()
+            .iter()
+            .any(|one| one.impact != Impact::None && one.file.as_deref() == Some(file))
+    };
+    warnings.retain(|warning| match &warning.defect {
+        CertificateDefect::Expired { issuer, .. } => {
+            issuer.is_some() || !is_served(Path::new(&warning.file))
+        }
+        CertificateDefect::MissingIssuer { is_certain, .. } => !is_certain,
+        _ => false,
+    });
+}
+
 /// One entry that is an outage, if certificates are configured and clients get the self-signed one all the same.
 fn none_usable(
     status: &CertificateStatus,

@@ -90,6 +90,7 @@ causes! {
     LoginsFail: "logins_fail", "logins fail", "A backend responds to logins with a temporary failure.";
     LoginsRejected: "logins_rejected", "rejects users", "A backend rejects known users, and serves nobody.";
     AuthFails: "auth_fails", "auth fails", "The auth service or the user map of a proxy fails.";
+    PromotePending: "promote_pending", "awaits promotion", "The `promote_command` of a tag fails, or still runs.";
     ChecksFail: "checks_fail", "checks fail", "A backend fails its health checks.";
     NoBackend: "no_backend", "no backend", "No backend of a tag accepts new users.";
     NoProxy: "no_proxy", "no proxy", "No proxy accepts clients.";
@@ -109,6 +110,8 @@ causes! {
     HeadersMissing: "proxy_headers_missing", "no PROXY header", "Some connections of a load balancer lack the header.";
     CertificateRejected: "certificate_rejected", "certificate rejected", "A client has rejected a proxy's certificate.";
     NotAllowed: "not_allowed", "not in allow", "The `allow` of a listener lacks a client, such as an MTA.";
+    Note: "note", "note", "A state that the asked proxy knows of, such as a suspended user.";
+    Transient: "transient", "note", "What the asked proxy sees just now, such as a failed login.";
     #[serde(other)]
     ProxyWarning: "proxy_warning", "warning", "Any other fault that a proxy reports.";
 }

@@ -8,6 +8,7 @@ use super::document::{Answer, Cause, UnknownProxy};
 use super::silence::Pause;
 use super::watched::Watched;
 use crate::ring_report::{MAX_ROW_BYTES, fitting};
+use homing_core::availability::Objection;
 use homing_wire::health::RecoveryException;
 use homing_wire::identity::BackendId;
 use homing_wire::outcomes::{Fault, OutcomeRow, QUIET, RejectedLogin, UserOutcome, UserSample};
@@ -249,6 +250,8 @@ pub struct TierEvidence {
     pub unknown: Vec<(UnknownProxy, Option<u64>)>,
     /// A neighbour in the ring reads no queries, as with Dovecot's director.
     pub has_deaf_neighbour: bool,
+    /// The objections of the proxy that judges.
+    pub objections: Vec<Objection>,
     /// Seconds since 1970.
     pub now: u64,
 }

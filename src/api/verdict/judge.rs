@@ -8,11 +8,12 @@ use super::evidence::TierEvidence;
 use super::outcomes::{FAILING_PER_SERVED, is_delivery, users_with};
 use super::symptom::{Place, Symptom};
 use super::{
-    aliases, backends, certificates, lost_users, outcomes, proxies, recovery, text, tls_checks,
+    aliases, backends, certificates, lost_users, objections, outcomes, proxies, recovery, text,
+    tls_checks,
 };
 use homing_wire::outcomes::{HOLD, UserOutcome, UserSample};
 
-/// Most findings in a verdict. The conditions of backends and proxies are always complete.
+/// Most findings in a verdict, beside its notes. The conditions of backends and proxies are always complete.
 const MAX_FINDINGS: usize = 32;
 
 /// Judges the tier. `None`: no proxy has answered.
@@ -34,6 +35,7 @@ pub fn judge(tier: &TierEvidence, previous: Option<&Verdict>) -> Option<Verdict>
     symptoms.extend(certificates::symptoms(tier));
     symptoms.extend(recovery::symptoms(tier));
     symptoms.extend(aliases::symptoms(tier));
+    objections::blame_promotion(&mut symptoms);
     let worst = if is_total_outage(&symptoms, tier) {
         Answer::No
     } else {
@@ -50,6 +52,7 @@ pub fn judge(tier: &TierEvidence, previous: Option<&Verdict>) -> Option<Verdict>
             .chain(previous.and_then(|verdict| start_at_backends(finding, verdict)))
             .min();
     }
+    findings.extend(objections::notes(&tier.objections, &findings));
     let answer = findings
         .first()
         .map_or(Answer::Yes, |finding| finding.answer);
@@ -134,7 +137,10 @@ fn findings(symptoms: &[Symptom<'_>], worst: Answer) -> Vec<Finding> {
         // In these the detail names the fault. Elsewhere it is an example.
         let is_specific = matches!(
             symptom.cause,
-            Cause::ProxyWarning | Cause::CertificateInvalid | Cause::CertificateExpires
+            Cause::ProxyWarning
+                | Cause::PromotePending
+                | Cause::CertificateInvalid
+                | Cause::CertificateExpires
         );
         let is_unproven = symptom.answer == Answer::AtRisk && !symptom.failing.is_empty();
         let subject = if symptom.cause == Cause::ManualOverride {

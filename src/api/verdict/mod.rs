@@ -9,6 +9,7 @@
 //! | `outcomes`, `unproven`, `silence`, `lost_users` | the rules for real logins and deliveries |
 //! | `backends`, `tls_checks`, `proxies`, `certificates`, `aliases` | the rules that need no clients |
 //! | `listeners` | the rules for connections that name no user |
+//! | `objections` | what a proxy finds wrong with its own state |
 //! | `recovery` | why health leaves a backend as it is |
 //! | `symptom` | what a rule finds at one backend or proxy |
 //! | `judge` | joins the symptoms |
@@ -22,6 +23,7 @@ mod evidence;
 mod judge;
 mod listeners;
 mod lost_users;
+mod objections;
 mod outcomes;
 mod proxies;
 mod recovery;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::document::{Answer, Verdict};
+use super::document::{Answer, Cause, Verdict};
 use super::evidence::TierEvidence;
 use super::silence::{self, Pause, Silences, awaits_success};
 use super::symptom::{Place, Symptom};
@@ -157,8 +157,11 @@ fn are_a_fault_together<'a>(
 
 /// Whether the `previous` verdict has the symptom. A risk there does not count for a symptom that pages.
 fn goes_on(symptom: &Symptom<'_>, previous: Option<&Verdict>) -> bool {
-    previous
-        .and_then(|verdict| verdict.finding(symptom.cause, symptom.place.culprit().as_ref()))
+    let earlier = |cause| previous?.finding(cause, symptom.place.culprit().as_ref());
+    let promotion =
+        || earlier(Cause::PromotePending).filter(|_| symptom.cause == Cause::RingStalled);
+    earlier(symptom.cause)
+        .or_else(promotion)
         .is_some_and(|earlier| earlier.answer >= symptom.answer.min(Answer::Partly))
 }
 

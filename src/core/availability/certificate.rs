@@ -3,8 +3,8 @@
 
 use std::fmt;
 
-use super::{CanLogIn, NAMED, Objection, RING};
-use homing_wire::admin::topic::CERTIFICATE;
+use super::{CanLogIn, NAMED, Objection, ObjectionKind, RING};
+use homing_wire::admin::phrases::CERTIFICATE;
 
 /// What is wrong with a certificate. Dates are written out.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
@@ -105,6 +105,7 @@ impl fmt::Display for CertificateWarning {
 /// This proxy's certificate for the ring has expired. Connections that are open go on.
 pub(super) fn of_ring() -> Objection {
     Objection {
+        kind: ObjectionKind::Transient,
         everybody: CanLogIn::Partly,
         text: format!(
             "{CERTIFICATE}of the ring: it has expired, and other proxies reject new connections: renew it"
@@ -116,6 +117,7 @@ pub(super) fn of_ring() -> Objection {
 /// Names the first few, those that clients refuse before the others.
 pub(super) fn objections(warnings: &[CertificateWarning]) -> Vec<Objection> {
     let objection = |everybody, text| Objection {
+        kind: ObjectionKind::Note,
         everybody,
         text,
         look: "homing check",

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::{CanLogIn, HEALTH, Objection, names};
+use super::{CanLogIn, HEALTH, Objection, ObjectionKind, names};
 use crate::health::{Decision, FenceStatus, Row};
-use homing_wire::admin::topic::{NO_FENCE_COMMAND, UNFENCED};
+use homing_wire::admin::phrases::{NO_FENCE_COMMAND, UNFENCED};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
@@ -43,6 +43,7 @@ fn of_backend(id: BackendId, status: &FenceStatus) -> Objection {
         false => String::new(),
     };
     Objection {
+        kind: ObjectionKind::Hazard,
         everybody: CanLogIn::Partly,
         text: format!("{UNFENCED} {id} fail temporarily until it is fenced: {status}{remedy}"),
         look: HEALTH,
@@ -51,7 +52,7 @@ fn of_backend(id: BackendId, status: &FenceStatus) -> Objection {
 
 fn of_proxies(proxies: &[MemberId]) -> Option<Objection> {
     let all: Vec<String> = proxies.iter().map(MemberId::to_string).collect();
-    (!all.is_empty()).then(|| Objection {
+    (!all.is_empty()).then(|| Objection { kind: ObjectionKind::Hazard,
         everybody: CanLogIn::Yes,
         text: format!(
             "{NO_FENCE_COMMAND} {}: set it at all proxies, and upgrade those that are too old for it",

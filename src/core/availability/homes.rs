@@ -1,6 +1,6 @@
 //! Suspended users, maps that differ, and proxies that cannot take part in a change of homes.
 
-use super::{CanLogIn, NAMED, Objection, RING};
+use super::{CanLogIn, NAMED, Objection, ObjectionKind, RING};
 use crate::Wall;
 use crate::homes::{HomesState, MapAgreement, MissingRecords, ProxyName};
 use crate::records::RecordKind;
@@ -8,7 +8,7 @@ use crate::renamed::{FormerRecord, RenamedSummary};
 use crate::snapshot::Snapshot;
 use crate::suspension::reason_and_operator;
 use crate::words::rough_duration;
-use homing_wire::admin::topic::{
+use homing_wire::admin::phrases::{
     HOMES_FIXED, HOMES_UNKNOWN, MAPS_DIFFER, SUSPENSIONS, UNCOMPARED_RECORDS,
 };
 
@@ -89,6 +89,10 @@ impl HomesFacts {
         let mut all = Vec::new();
         let mut add = |everybody, text, look| {
             all.push(Objection {
+                kind: match everybody {
+                    CanLogIn::Yes => ObjectionKind::Note,
+                    CanLogIn::Partly | CanLogIn::No => ObjectionKind::Hazard,
+                },
                 everybody,
                 text,
                 look,

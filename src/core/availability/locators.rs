@@ -1,14 +1,15 @@
 //! Named backends that have no address or change it, and proxies that cannot dial them.
 
-use super::{BACKENDS, CanLogIn, NAMED, Objection, RING};
+use super::{BACKENDS, CanLogIn, NAMED, Objection, ObjectionKind, RING};
 use crate::ring::LocatorEvent;
 use crate::snapshot::{BackendView, Snapshot};
-use homing_wire::admin::topic::LOCATORS;
+use homing_wire::admin::phrases::LOCATORS;
 
 /// What an operator must know about the addresses of named backends.
 pub fn of_locators(snapshot: &Snapshot) -> Vec<Objection> {
     let locators = &snapshot.locators;
     let objection = |text: String, look| Objection {
+        kind: ObjectionKind::Hazard,
         everybody: CanLogIn::Partly,
         text: format!("{LOCATORS}{text}"),
         look,

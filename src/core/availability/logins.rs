@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{CanLogIn, HEALTH, Objection, RING};
+use super::{CanLogIn, HEALTH, Objection, ObjectionKind, RING};
 use crate::DelayReason;
 use crate::failures::{Reason, Recent, Trouble};
 use crate::wording::Wording;
@@ -41,6 +41,7 @@ impl WaitingLogins {
         let logins = counted(self.count, "login");
         let seconds = LONG_WAIT.as_secs();
         Objection {
+            kind: ObjectionKind::Transient,
             everybody: CanLogIn::Partly,
             text: format!("{logins} waiting for more than {seconds} s: {cause}"),
             look,
@@ -52,7 +53,7 @@ impl WaitingLogins {
 pub(super) fn of_overdue_moves(count: usize) -> Option<Objection> {
     let moves = counted(count, "move");
     let seconds = LONG_WAIT.as_secs();
-    (count > 0).then(|| Objection {
+    (count > 0).then(|| Objection { kind: ObjectionKind::Hazard,
         everybody: CanLogIn::Partly,
         text: format!("{moves} held for more than {seconds} s: moved users cannot log in until all proxies confirm"),
         look: RING,
@@ -72,6 +73,7 @@ pub(super) fn of_failures(recent: &Recent, wording: Wording) -> Option<Objection
         _ => "logins or deliveries",
     };
     Some(Objection {
+        kind: ObjectionKind::Transient,
         everybody: CanLogIn::Partly,
         text: format!("{count} {what} failed, the last {ago} s ago: {reason}"),
         look: FAILURES,

@@ -1,6 +1,6 @@
-//! One proxy's own opinion of whether everybody can log in, as released lines and JSON show it.
+//! What one proxy finds wrong with its own state: the [`Facts`], and an [`Objection`] for each fault.
 //!
-//! The verdict of the tier is `homing_api::verdict`. It takes only [`Facts::hazards`] from these objections.
+//! The only judge for people is `homing_api::verdict`, which takes the objections by their [`ObjectionKind`].
 
 mod certificate;
 mod facts;
@@ -11,6 +11,7 @@ mod logins;
 mod not_accepting;
 mod pairs;
 mod placement;
+mod released;
 mod spellings;
 mod split;
 mod state_file;
@@ -18,12 +19,10 @@ mod tier;
 mod unfenced;
 mod unreachable;
 
-use std::fmt;
-
 use crate::ring::{FencingStatus, RulesStatus, VoteObstacle};
 use crate::split::Split;
 use crate::wording::Wording;
-use homing_wire::admin::topic::{HEARD, MAP_REFUSED, SUSPENSIONS};
+use homing_wire::admin::phrases::{HEARD, MAP_REFUSED, SUSPENSIONS};
 
 use crate::Mono;
 use crate::failures::Recent;
@@ -34,6 +33,7 @@ pub use locators::of_locators;
 pub use logins::{LONG_WAIT, WaitingLogins};
 pub use not_accepting::of_full_backends;
 pub use pairs::of_standbys;
+pub use released::{Availability, judge, judge_in};
 pub use spellings::spelling_warning;
 pub use state_file::StateFault;
 pub use tier::NoQuorum;
@@ -162,28 +162,63 @@ pub struct Facts {
 }
 
 impl Facts {
-    /// The objections for which the verdict of the tier has no rule of its own. Planned work is not among them.
-    pub fn hazards(&self) -> impl Iterator<Item = Objection> {
-        let ring = &self.ring;
-        let homes = self.homes.objections().into_iter();
-        split::objections(ring, Wording::Released)
-            .chain(placement::objection(&ring.rules))
+    /// All objections, each cause before its effects.
+    pub fn objections(&self, wording: Wording) -> Vec<Objection> {
+        let of_failures = |recent| logins::of_failures(recent, wording);
+        let fencing = self.ring.fencing.as_ref().and_then(of_fencing);
+        let ring = split::objections(&self.ring, wording).chain(fencing);
+        let ring = ring.chain(of_ring(&self.ring));
+        let ring = tier::own_absence(self).into_iter().chain(ring);
+        let unreachable = self.unreachable.iter();
+        ring.chain(placement::objection(&self.ring.rules))
             .chain(self.fence_command.objections())
-            .chain(ring.fencing.as_ref().and_then(unfenced::objection))
+            .chain(self.ring.fencing.as_ref().and_then(unfenced::objection))
+            .chain(self.full_backends.iter().cloned())
+            .chain(unreachable.map(|it| it.objection(self.ring.proxies)))
             .chain(self.locators.iter().cloned())
+            .chain(of_tags(&self.tags))
             .chain(self.standbys.iter().cloned())
+            .chain(certificate::objections(&self.certificates))
+            .chain(self.ring.has_expired_certificate.then(certificate::of_ring))
+            .chain(tier::absence_of_others(&self.ring.absent))
             .chain(self.map_refusal.as_deref().map(of_map_refusal))
+            .chain(missing(&self.ring, wording))
             .chain(self.no_quorum.map(NoQuorum::objection))
-            .chain(ring.tunnel.as_deref().map(of_tunnel))
-            .chain(homes.filter(|objection| objection.everybody != CanLogIn::Yes))
-            .chain(logins::of_overdue_moves(ring.overdue_moves))
+            .chain(self.ring.tunnel.as_deref().map(of_tunnel))
+            .chain(self.homes.objections())
+            .chain(logins::of_overdue_moves(self.ring.overdue_moves))
+            .chain(self.waiting.iter().map(WaitingLogins::objection))
+            .chain(self.failures.iter().filter_map(of_failures))
             .chain(self.state_fault.as_ref().map(StateFault::objection))
+            .chain(spellings::objection(&self.spellings))
+            .collect()
     }
+}
+
+/// What an objection is to the verdict of the tier.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ObjectionKind {
+    /// A fault that needs repair, and for which the verdict has no rule.
+    Hazard,
+    /// A tag waits for its `promote_command`.
+    Promotion,
+    /// A state that operators should know of, such as planned work.
+    Note,
+    /// What may be over in a moment, such as a failed login. The verdict's rules decide whether it matters.
+    Transient,
+    /// Proxies that this one does not hear.
+    SilentProxies,
+    /// A backend greets no new client.
+    FullBackend,
+    /// User names have two spellings. The report of the tier says so for all proxies.
+    Spellings,
 }
 
 /// A reason why logins fail or may fail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Objection {
+    /// What the objection is to the verdict.
+    pub kind: ObjectionKind,
     /// Whether everybody can log in despite this objection.
     pub everybody: CanLogIn,
     /// The objection in words.
@@ -201,79 +236,6 @@ impl Objection {
             logins::FAILURES => "homing user failures",
             command => command,
         }
-    }
-}
-
-/// Whether everybody can log in, and why not.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Availability {
-    /// Whether everybody can log in.
-    pub everybody: CanLogIn,
-    /// The objections, the worst first.
-    pub objections: Vec<Objection>,
-}
-
-impl fmt::Display for Availability {
-    /// One line: the answer and the worst reason.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self.everybody {
-            CanLogIn::Yes => "Yes",
-            CanLogIn::Partly => "Partly",
-            CanLogIn::No => "No",
-        })?;
-        let Some(first) = self.objections.first() else {
-            return Ok(());
-        };
-        write!(f, ": {}", first.text)
-    }
-}
-
-/// Judges whether everybody can log in, in the words of released lines and JSON.
-pub fn judge(facts: &Facts) -> Availability {
-    judge_in(facts, Wording::Released)
-}
-
-/// As [`judge`]. The wording changes only the texts of the objections, not their number or order.
-pub fn judge_in(facts: &Facts, wording: Wording) -> Availability {
-    let of_failures = |recent| logins::of_failures(recent, wording);
-    let fencing = facts.ring.fencing.as_ref().and_then(of_fencing);
-    let ring = split::objections(&facts.ring, wording).chain(fencing);
-    let ring = ring.chain(of_ring(&facts.ring));
-    let ring = tier::own_absence(facts).into_iter().chain(ring);
-    let unreachable = facts.unreachable.iter();
-    let mut objections: Vec<Objection> = ring
-        .chain(placement::objection(&facts.ring.rules))
-        .chain(facts.fence_command.objections())
-        .chain(facts.ring.fencing.as_ref().and_then(unfenced::objection))
-        .chain(facts.full_backends.iter().cloned())
-        .chain(unreachable.map(|it| it.objection(facts.ring.proxies)))
-        .chain(facts.locators.iter().cloned())
-        .chain(of_tags(&facts.tags))
-        .chain(facts.standbys.iter().cloned())
-        .chain(certificate::objections(&facts.certificates))
-        .chain(
-            facts
-                .ring
-                .has_expired_certificate
-                .then(certificate::of_ring),
-        )
-        .chain(tier::absence_of_others(&facts.ring.absent))
-        .chain(facts.map_refusal.as_deref().map(of_map_refusal))
-        .chain(missing(&facts.ring, wording))
-        .chain(facts.no_quorum.map(NoQuorum::objection))
-        .chain(facts.ring.tunnel.as_deref().map(of_tunnel))
-        .chain(facts.homes.objections())
-        .chain(logins::of_overdue_moves(facts.ring.overdue_moves))
-        .chain(facts.waiting.iter().map(WaitingLogins::objection))
-        .chain(facts.failures.iter().filter_map(of_failures))
-        .chain(facts.state_fault.as_ref().map(StateFault::objection))
-        .chain(spellings::objection(&facts.spellings))
-        .collect();
-    // Stable: of what is equally bad the cause is named before what comes of it.
-    objections.sort_by_key(|it| it.everybody);
-    Availability {
-        everybody: objections.first().map_or(CanLogIn::Yes, |it| it.everybody),
-        objections,
     }
 }
 
@@ -300,6 +262,7 @@ fn of_ring(ring: &Ring) -> Option<Objection> {
         _ => return None,
     };
     Some(Objection {
+        kind: ObjectionKind::Transient,
         everybody,
         text,
         look: RING,
@@ -329,6 +292,7 @@ fn of_fencing(status: &FencingStatus) -> Option<Objection> {
         _ => return None,
     };
     Some(Objection {
+        kind: ObjectionKind::Transient,
         everybody,
         text,
         look: RING,
@@ -337,6 +301,7 @@ fn of_fencing(status: &FencingStatus) -> Option<Objection> {
 
 fn of_map_refusal(why: &str) -> Objection {
     Objection {
+        kind: ObjectionKind::Hazard,
         everybody: CanLogIn::Partly,
         text: format!("{MAP_REFUSED}: {why}"),
         look: "homing user-map",
@@ -345,6 +310,7 @@ fn of_map_refusal(why: &str) -> Objection {
 
 fn of_tunnel(neighbour: &str) -> Objection {
     Objection {
+        kind: ObjectionKind::Hazard,
         everybody: CanLogIn::Partly,
         text: format!(
             "the link to proxy {neighbour} is down: the ring goes through the other proxies"
@@ -367,6 +333,7 @@ fn missing(ring: &Ring, wording: Wording) -> Option<Objection> {
     };
     let proxies_heard = wording.pick(HEARD, " proxies heard: ");
     Some(Objection {
+        kind: ObjectionKind::SilentProxies,
         everybody: CanLogIn::Partly,
         text: format!("{alone}{heard} of {all}{proxies_heard}{names} {are} silent"),
         look: RING,
@@ -387,6 +354,7 @@ fn of_tags(tags: &[Tag]) -> Vec<Objection> {
     let used: Vec<&Tag> = tags.iter().filter(in_use).collect();
     if used.is_empty() {
         return vec![Objection {
+            kind: ObjectionKind::Transient,
             everybody: CanLogIn::No,
             text: "there is no backend with a weight".to_owned(),
             look: BACKENDS,
@@ -439,6 +407,7 @@ fn of_tag(tag: &Tag, worst: CanLogIn) -> Option<Objection> {
         }
     };
     Some(Objection {
+        kind: ObjectionKind::Transient,
         everybody,
         text,
         look,

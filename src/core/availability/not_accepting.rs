@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::{CanLogIn, HEALTH, Objection};
+use super::{CanLogIn, HEALTH, Objection, ObjectionKind};
 use crate::health::{Decision, Row};
-use homing_wire::admin::topic::NOT_ACCEPTING;
+use homing_wire::admin::phrases::NOT_ACCEPTING;
 
 /// One objection for each backend that is not accepting.
 pub fn of_full_backends(checks: &[Row]) -> Vec<Objection> {
@@ -13,6 +13,7 @@ pub fn of_full_backends(checks: &[Row]) -> Vec<Objection> {
         _ => None,
     });
     let objection = |(backend, gets_new_users)| Objection {
+        kind: ObjectionKind::FullBackend,
         everybody: CanLogIn::Partly,
         text: format!(
             "backend {backend} {NOT_ACCEPTING}: its sessions work, but new logins get no greeting, and new users {}. \

@@ -1,6 +1,6 @@
 //! Tags that have failed over, are switching, or cannot fail over.
 
-use super::{BACKENDS, CanLogIn, Objection, RING};
+use super::{BACKENDS, CanLogIn, Objection, ObjectionKind, RING};
 use crate::TagId;
 use crate::health::{Decision, Row};
 use crate::pairs::PairRole;
@@ -8,12 +8,13 @@ use crate::records::RecordKind;
 use crate::ring::RingView;
 use crate::snapshot::{BackendView, Snapshot};
 use crate::words::Utc;
-use homing_wire::admin::topic::STANDBY;
+use homing_wire::admin::phrases::STANDBY;
 use homing_wire::name_text::decode_text;
 use homing_wire::record_text::{FailoverCause, Promotion, parse_failover};
 
 fn objection(everybody: CanLogIn, text: &str, look: &'static str) -> Objection {
     Objection {
+        kind: ObjectionKind::Hazard,
         everybody,
         text: format!("{STANDBY}{text}"),
         look,
@@ -47,7 +48,12 @@ fn of_tag(name: &[u8], id: TagId, snapshot: &Snapshot, checks: &[Row]) -> Option
     };
     if snapshot.backends.iter().flatten().any(is_switching) && snapshot.handshaked {
         let is_saved = snapshot.records.is_saved(RecordKind::Failover, name);
-        let awaited = match snapshot.records.promotion(name) {
+        let promotion = snapshot.records.promotion(name);
+        let kind = match promotion {
+            Promotion::Failed(_) | Promotion::Running(_) => ObjectionKind::Promotion,
+            _ => ObjectionKind::Hazard,
+        };
+        let awaited = match promotion {
             Promotion::Failed(why) => {
                 format!("promote_command succeeds. It has failed, and is repeated: {why}")
             }
@@ -58,7 +64,10 @@ fn of_tag(name: &[u8], id: TagId, snapshot: &Snapshot, checks: &[Row]) -> Option
             _ => "the change is saved beside state_path".to_owned(),
         };
         let text = format!("tag {tag} is switching: logins wait until {awaited}");
-        return Some(objection(CanLogIn::Partly, &text, RING));
+        return Some(Objection {
+            kind,
+            ..objection(CanLogIn::Partly, &text, RING)
+        });
     }
     if let Some(record) = snapshot.records.get(RecordKind::Failover, name) {
         let since = Utc(record.since.0);

@@ -1,6 +1,6 @@
 //! Proxies whose placement rules differ.
 
-use super::{CanLogIn, Objection};
+use super::{CanLogIn, Objection, ObjectionKind};
 use crate::placement_rules::RulesEvent;
 use crate::ring::RulesStatus;
 
@@ -14,6 +14,7 @@ pub(super) fn objection(status: &RulesStatus) -> Option<Objection> {
         }
     };
     Some(Objection {
+        kind: ObjectionKind::Hazard,
         everybody,
         text: event.to_string(),
         look: "homing config show",

@@ -1,7 +1,7 @@
 //! One mailbox that may be in use under two names, such as `ann` and `ann@example.org`.
 
-use super::{CanLogIn, Objection};
-use homing_wire::admin::topic::TWO_SPELLINGS;
+use super::{CanLogIn, Objection, ObjectionKind};
+use homing_wire::admin::phrases::TWO_SPELLINGS;
 use homing_wire::traffic::NameSpellings;
 
 /// The warning for a tier that has seen both spellings. `None`: it has seen one at most.
@@ -19,6 +19,7 @@ pub fn spelling_warning(spellings: &NameSpellings) -> Option<String> {
 /// The objection to mixed spellings. It is only a warning, because all logins succeed.
 pub(super) fn objection(spellings: &NameSpellings) -> Option<Objection> {
     Some(Objection {
+        kind: ObjectionKind::Spellings,
         everybody: CanLogIn::Yes,
         text: spelling_warning(spellings)?,
         look: "",

@@ -1,13 +1,14 @@
 //! Other proxies reject this one, or it has no vote.
 
-use super::{CanLogIn, Objection, RING, Ring};
+use super::{CanLogIn, Objection, ObjectionKind, RING, Ring};
 use crate::wording::Wording;
-use homing_wire::admin::topic::{EXCLUDED, NO_VOTE};
+use homing_wire::admin::phrases::{EXCLUDED, NO_VOTE};
 
 /// The objections about a split. They come first, since they are the cause of a lost lease and of a ring that is not
 /// joined.
 pub(super) fn objections(ring: &Ring, wording: Wording) -> impl Iterator<Item = Objection> {
     let objection = |everybody, text| Objection {
+        kind: ObjectionKind::Hazard,
         everybody,
         text,
         look: RING,

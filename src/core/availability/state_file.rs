@@ -1,7 +1,7 @@
 //! A `state_path` that cannot be written.
 
-use super::{CanLogIn, Objection};
-use homing_wire::admin::topic::STATE_UNSAVED;
+use super::{CanLogIn, Objection, ObjectionKind};
+use homing_wire::admin::phrases::STATE_UNSAVED;
 
 /// Why the files of `state_path` cannot be written.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,6 +17,7 @@ impl StateFault {
     pub(super) fn objection(&self) -> Objection {
         let StateFault { path, error } = self;
         Objection {
+            kind: ObjectionKind::Hazard,
             everybody: CanLogIn::Yes,
             text: format!(
                 "{STATE_UNSAVED} in {path}: {error}. Suspensions and failovers cannot complete; check that disk"

@@ -1,6 +1,6 @@
 //! Proxies that have left the tier, and a ring that cannot fail over.
 
-use super::{CanLogIn, Facts, HEALTH, Objection, RING, names};
+use super::{CanLogIn, Facts, HEALTH, Objection, ObjectionKind, RING, names};
 
 /// Too few proxies exchange votes to take a failed backend down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,6 +15,7 @@ impl NoQuorum {
     pub(super) fn objection(self) -> Objection {
         let NoQuorum { votes, needed } = self;
         Objection {
+            kind: ObjectionKind::Hazard,
             everybody: CanLogIn::Partly,
             text: format!(
                 "no quorum for failover: {votes} of {needed} votes; a failed backend stays in service. Check the \
@@ -39,6 +40,7 @@ pub(super) fn own_absence(facts: &Facts) -> Option<Objection> {
         false => (CanLogIn::Partly, ""),
     };
     Some(Objection {
+        kind: ObjectionKind::Note,
         everybody,
         text: format!(
             "this proxy has left the tier: it rejects clients until `homing proxy resume`{others}"
@@ -59,6 +61,7 @@ pub(super) fn absence_of_others(absent: &[String]) -> Option<Objection> {
         ),
     };
     Some(Objection {
+        kind: ObjectionKind::Transient,
         everybody: CanLogIn::Partly,
         text,
         look: RING,

@@ -1,13 +1,13 @@
 //! Proxies that serve without a lease in a ring with fencing.
 
-use super::{CanLogIn, Objection, RING};
+use super::{CanLogIn, Objection, ObjectionKind, RING};
 use crate::ring::FencingStatus;
-use homing_wire::admin::topic::PROMISE_VOID;
+use homing_wire::admin::phrases::PROMISE_VOID;
 
 /// A warning: everybody can log in, but a partition may put a user on two backends.
 pub(super) fn objection(status: &FencingStatus) -> Option<Objection> {
     let names = Vec::from_iter(status.unfenced.iter().map(ToString::to_string));
-    (!names.is_empty()).then(|| Objection {
+    (!names.is_empty()).then(|| Objection { kind: ObjectionKind::Hazard,
         everybody: CanLogIn::Yes,
         text: format!(
             "{PROMISE_VOID}: unfenced at {}. Upgrade that proxy and set director_fencing = true, or remove it",

@@ -1,7 +1,7 @@
 //! Backends that this proxy's mail threads cannot connect to, and whether other proxies have the same trouble.
 
-use super::{CanLogIn, HEALTH, Objection};
-use homing_wire::admin::topic::THIS_PROXY;
+use super::{CanLogIn, HEALTH, Objection, ObjectionKind};
+use homing_wire::admin::phrases::THIS_PROXY;
 use homing_wire::identity::BackendId;
 
 /// A backend that this proxy cannot connect to.
@@ -32,6 +32,7 @@ impl UnreachableBackend {
             _ => format!("; it passes the checks of {passes} of {others} other proxies"),
         };
         Objection {
+            kind: ObjectionKind::Note,
             everybody: CanLogIn::Partly,
             text: format!(
                 "{THIS_PROXY}{alone} cannot connect to backend {backend}, and rejects logins there{elsewhere}"
@@ -43,8 +44,6 @@ impl UnreachableBackend {
 
 #[test]
 fn only_the_checks_of_all_other_proxies_show_that_this_proxy_is_alone() {
-    use homing_wire::admin::topic::Topic;
-
     let text = |proxies, passes_elsewhere, fails_elsewhere| {
         let backend = UnreachableBackend {
             id: [10, 0, 0, 1].into(),
@@ -52,7 +51,6 @@ fn only_the_checks_of_all_other_proxies_show_that_this_proxy_is_alone() {
             fails_elsewhere,
         };
         let text = backend.objection(proxies).text;
-        assert_eq!(Topic::of(&text), Some(Topic::ThisProxy));
         text.replace(
             "cannot connect to backend 10.0.0.1, and rejects logins there",
             "…",

@@ -11,10 +11,10 @@ mod field;
 pub mod histograms;
 mod network;
 mod pair_role;
+pub mod phrases;
 mod proxies;
 mod replies;
 mod rows;
-pub mod topic;
 mod waiting;
 
 pub use arguments::{TextArg, User, Weight, Whose};

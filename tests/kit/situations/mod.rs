@@ -1049,4 +1049,21 @@ pub static SITUATIONS: &[Situation] = &[
         stage.users.fate = |_| None;
         stage.incident = |moment| moment.fail_connection(ListenerFault::NotAllowed);
     }),
+    fault(
+        "promote command fails",
+        No,
+        Cause::PromotePending,
+        AllProxies,
+        |stage| {
+            stage.fail_promotion();
+            stage.users.fate = |_| Some(Failed(Fault::Ring));
+        },
+    ),
+    fault(
+        "promote command fails, and nobody waits",
+        AtRisk,
+        Cause::PromotePending,
+        AllProxies,
+        Stage::fail_promotion,
+    ),
 ];

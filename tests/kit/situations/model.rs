@@ -5,9 +5,11 @@ use std::net::{IpAddr, Ipv4Addr};
 use homing_api::ring_report::NoAnswer;
 use homing_api::verdict::{
     BackendEvidence, BackendUse, CertificateUse, CheckResult, CheckedService, FailureKind,
-    ProxyEvidence, TierEvidence, TlsCheckFailure, UnknownProxy, Verdict, WatchedCertificate, judge,
+    ProxyEvidence, ProxyWarning, TierEvidence, TlsCheckFailure, UnknownProxy, Verdict,
+    WatchedCertificate, judge,
 };
 use homing_core::Mono;
+use homing_core::availability::{CanLogIn, Objection, ObjectionKind};
 use homing_core::listener_faults::{Ends, ListenerFault};
 use homing_core::outcomes::Attempt;
 use homing_core::user_hash::Template;
@@ -238,6 +240,16 @@ impl Stage {
                 *is_after_login = true;
             }
         });
+    }
+
+    pub fn fail_promotion(&mut self) {
+        let warning = ProxyWarning::of(Objection {
+            kind: ObjectionKind::Promotion,
+            everybody: CanLogIn::Partly,
+            text: "logins wait until promote_command succeeds".to_owned(),
+            look: "",
+        });
+        self.each_proxy(|proxy| proxy.warnings.extend(warning.clone()));
     }
 
     pub fn fail_tls_checks(&mut self, proxy: usize) {

@@ -228,6 +228,7 @@ function pill(kind, text) {
 
 let seen = 0;
 let missing = [];
+// Shown only while there is no verdict.
 let ownReasons = [];
 
 function showLogins(logins) {
@@ -235,7 +236,6 @@ function showLogins(logins) {
   missing = logins.directors_missing;
   byId("main").className = "";
   ownReasons = logins.reasons;
-  settle(byId("reasons"), ...ownReasons.map((reason) => noteWithCommand(`At this proxy: ${reason.message}`, reason.next_command)));
 }
 
 function showSilence(why) {

@@ -87,9 +87,8 @@ function showTierFigures() {
 }
 
 function showTierNotes() {
-  const warnings = tier.warnings.filter((warning) => !ownReasons.some((reason) => reason.text === warning));
   settle(byId("tier-notes"), ...[
-    ...warnings,
+    ...tier.warnings,
     ...tier.truncated.map((proxy) => `The response of proxy ${proxy} has no room for all backends or certificates.`),
   ].map(note));
 }

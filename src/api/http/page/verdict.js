@@ -30,7 +30,9 @@ async function drawVerdict() {
 
 function showVerdict() {
   const rows = verdict.findings.map(findingRow);
-  const further = rows.splice(FINDINGS_ON_TOP);
+  // The notes of this proxy come last.
+  const ofTier = verdict.findings.filter((finding) => !isOwnNote(finding)).length;
+  const further = rows.splice(Math.min(ofTier, FINDINGS_ON_TOP));
   const unknown = verdict.unknown_proxies.map(({ proxy }) => proxy).join(", ");
   const remarks = [
     verdict.affected_users && `${usersText(verdict.affected_users)} affected`,
@@ -44,6 +46,8 @@ function showVerdict() {
 
 function showNoVerdict(why) {
   showAnswer({ kind: "bad", text: "unknown" }, "", [note(why)]);
+  settle(byId("further-findings"),
+    ...ownReasons.map((reason) => noteWithCommand(`At this proxy: ${reason.message}`, reason.next_command)));
 }
 
 function showAnswer({ kind, text }, extent, rows) {
@@ -57,9 +61,12 @@ function showAnswer({ kind, text }, extent, rows) {
 
 const usersText = (count) => `${number(count)} ${count === 1 ? "user" : "users"}`;
 
+const isOwnNote = (finding) => ["note", "transient"].includes(finding.cause);
+
 function findingRow(finding) {
   const users = finding.affected_users ? `; ${usersText(finding.affected_users)}` : "";
-  return noteWithCommand(finding.text + users, finding.next_command);
+  const place = isOwnNote(finding) ? "At this proxy: " : "";
+  return noteWithCommand(place + finding.text + users, finding.next_command);
 }
 
 const noteWithCommand = (text, command) => element("li", {},

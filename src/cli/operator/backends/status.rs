@@ -77,9 +77,6 @@ pub(crate) fn run(args: &StatusArgs, only: Option<BackendId>) -> Done {
         verdict::warn(verdict);
     }
     if is_overview {
-        if let Some(verdict) = verdict.filter(|_| output::terminal().is_none()) {
-            verdict::warn_of_exceptions(verdict);
-        }
         sandbox::tell(&mut client)?;
         process::tell_release(&mut client)?;
     }

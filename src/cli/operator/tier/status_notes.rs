@@ -4,13 +4,11 @@ use std::io::{self, IsTerminal};
 
 use super::backends::BackendRow;
 use super::proxies::unreachable_lines;
-use crate::operator::backends::logins;
 use crate::operator::connection::client::Client;
 use crate::operator::display::output::{self, safe};
 use crate::operator::failure::Failure;
 use homing_api::tier::{ShowTier, TierReport};
 use homing_wire::admin::Host;
-use homing_wire::admin::topic::Topic;
 
 /// In a pipe, and on a terminal without a size, the table stands alone and the notes go to standard error. If that is no
 /// terminal either, it gets only the warnings. Dovecot's director and older releases have no notes.
@@ -18,7 +16,7 @@ pub(crate) fn tell(client: &mut Client, backends: &[Host]) -> Result<(), Failure
     if !client.features()?.reads_requests {
         return Ok(());
     }
-    let Ok(mut tier) = client.call(ShowTier::default())? else {
+    let Ok(tier) = client.call(ShowTier::default())? else {
         return Ok(());
     };
     let Some(room) = output::terminal() else {
@@ -31,14 +29,6 @@ pub(crate) fn tell(client: &mut Client, backends: &[Host]) -> Result<(), Failure
         }
         return Ok(());
     };
-    // The answer above has this proxy's own warning.
-    let is_about_spellings = |text: &str| Topic::of(text) == Some(Topic::Spellings);
-    if logins::ask(client)?
-        .iter()
-        .any(|row| is_about_spellings(&row.text))
-    {
-        tier.warnings.retain(|warning| !is_about_spellings(warning));
-    }
     let notes = notes(&tier, &BackendRow::all(client, backends, &tier, None)?);
     let text = String::from_iter(
         notes

@@ -7,7 +7,7 @@ use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, safe};
 use crate::operator::failure::{Code, Failure, Outcome};
-use homing_api::verdict::{Answer, Cause, Condition, ShowVerdict, Verdict};
+use homing_api::verdict::{Answer, Condition, ShowVerdict, Verdict};
 
 /// The question that the verdict answers.
 pub(crate) const QUESTION: &str = "Can everybody log in?";
@@ -85,15 +85,6 @@ pub(crate) fn warn(verdict: Option<&Verdict>) {
     if let Some(verdict) = verdict.filter(|verdict| verdict.answer != Answer::Yes) {
         let line = safe(&format!("homing: {QUESTION} {}", verdict.summary));
         eprintln!("{}", output::folded(&line, 2, output::terminal()));
-    }
-}
-
-/// Names on standard error what keeps health from a failover or a return. The table of backends does not show it.
-pub(crate) fn warn_of_exceptions(verdict: &Verdict) {
-    for finding in &verdict.findings {
-        if matches!(finding.cause, Cause::NoFailover | Cause::ManualOverride) {
-            eprintln!("homing: {}", safe(&finding.line(verdict.at)));
-        }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::homes::{ProxyName, Unsupported};
-use homing_wire::admin::topic::UNCOMPARED_RECORDS;
+use homing_wire::admin::phrases::UNCOMPARED_RECORDS;
 use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
