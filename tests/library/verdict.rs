@@ -2,10 +2,12 @@
 
 use homing_api::verdict::{
     AliasesInForce, Answer, BackendEvidence, BackendUse, Cause, CheckResult, ProxyEvidence,
-    TierEvidence, Verdict, judge,
+    ProxyWarning, TierEvidence, Verdict, judge,
 };
 use homing_core::Mono;
+use homing_core::availability::{Facts, Ring};
 use homing_core::outcomes::{Attempt, OutcomeLog, Rejections};
+use homing_core::wording::Wording;
 use homing_kit::situations::model::{ELSEWHERE, HOME, Model, ONSET, Stage, backend, proxy};
 use homing_kit::situations::{Blamed, SITUATIONS, Situation, fails_if, situation};
 use homing_mail::name::{Aliases, Rules};
@@ -466,4 +468,72 @@ fn no_page_returns_without_a_new_failure() {
             "{outage}, {pause}, {burst}"
         );
     }
+}
+
+#[test]
+fn what_anybody_can_cause_at_a_listener_is_listed_once_and_expires() {
+    for (name, cause) in [
+        ("clients reject the certificate", Cause::CertificateRejected),
+        ("allow lacks an MTA", Cause::NotAllowed),
+        (
+            "another load balancer serves the listener",
+            Cause::HeadersMissing,
+        ),
+    ] {
+        let stage = situation(name).stage();
+        let mut model = Model::before(&stage);
+        assert_eq!(causes(&model.run(&stage, 30)), [cause]);
+        assert_eq!(causes(&model.run(&situation("idle").stage(), 360)), []);
+    }
+}
+
+fn causes(verdict: &Verdict) -> Vec<Cause> {
+    verdict
+        .findings
+        .iter()
+        .map(|finding| finding.cause)
+        .collect()
+}
+
+#[test]
+fn each_objection_is_one_finding_and_notes_change_no_answer() {
+    let facts = Facts {
+        ring: Ring {
+            answers: true,
+            handshaked: true,
+            proxies: 2,
+            ..Ring::default()
+        },
+        has_left: true,
+        map_refusal: Some("a typo".to_owned()),
+        ..Facts::default()
+    };
+    let objections = facts.objections(Wording::Current);
+    let evidence = ProxyEvidence {
+        warnings: objections
+            .iter()
+            .cloned()
+            .filter_map(ProxyWarning::of)
+            .collect(),
+        ..ProxyEvidence::default()
+    };
+    let mut tier = TierEvidence {
+        proxies: vec![(proxy(0), evidence)],
+        objections,
+        ..TierEvidence::default()
+    };
+    let verdict = judge(&tier, None).unwrap();
+    assert_eq!(
+        causes(&verdict),
+        [Cause::ProxyWarning, Cause::Note, Cause::Transient]
+    );
+
+    // A warning for which the evidence had no room is still listed.
+    tier.proxies[0].1.warnings.clear();
+    let verdict = judge(&tier, None).unwrap();
+    assert_eq!(
+        causes(&verdict),
+        [Cause::Note, Cause::Transient, Cause::Note]
+    );
+    assert_eq!(verdict.summary, "Yes");
 }

@@ -169,7 +169,7 @@ fn sessions_outlast_the_limit(version: Version, is_idling: bool) {
             ("not-accepting", 100)
         );
     }
-    tier.expect(&["status"], 0, "raise process_limit");
+    tier.wait_status("raise process_limit");
     let dump = tier.answer(0, &["dump"]);
     assert_eq!(dump.matches("vhosts = 100,").count(), 2, "{dump}");
     drop(log_in(&tier, "new"));

@@ -175,7 +175,7 @@ fn a_pair_stays_at_its_standby_until_failback_and_a_single_backend_has_no_substi
     all_are_at(&tier, STANDBY, "third");
     wait_for_primary(&tier, "up", "inactive-primary");
     refuses(&tier, &["move", "ann", &primary], "has failed over");
-    tier.expect(&["status"], 0, "run `homing failback pair`");
+    tier.wait_status("run `homing failback pair`");
     tier.expect(&["why", "ann"], 0, "its tag has failed over");
 
     tier.backends[STANDBY].kill();

@@ -42,13 +42,12 @@ fn logins(stage: &Stage) -> Value {
     stage.get("/api/v1/status")["logins"].clone()
 }
 
-/// Waits until this proxy's own answer has this text in JSON and in the dashboard's notes, and a terminal has the
-/// dashboard's verdict. Returns how long JSON and the notes took, without the time that asking the browser takes.
+/// Waits until this proxy's own answer has this text in JSON, and a terminal has the dashboard's verdict. Returns how
+/// long JSON took.
 #[track_caller]
 pub fn says(stage: &Stage, browser: &Browser, text: &str) -> Duration {
     let began = now();
     let mut said = String::new();
-    let mut reason = String::new();
     let end = now() + PATIENCE;
     while !said.contains(text) {
         assert!(now() < end, "it says {said:?}, not {text:?}");
@@ -56,15 +55,8 @@ pub fn says(stage: &Stage, browser: &Browser, text: &str) -> Duration {
         let answer = logins(stage);
         let line = &answer["summary"];
         line.as_str().expect("a line").clone_into(&mut said);
-        let message = answer["reasons"][0]["message"].as_str();
-        message.unwrap_or_default().clone_into(&mut reason);
     }
-    let read_page = || {
-        browser.wait_text("#reasons", &reason);
-        began.elapsed()
-    };
-    let (shown_after, again_after) = (read_page(), read_page());
-    let took = shown_after.saturating_sub(again_after - shown_after);
+    let took = began.elapsed();
     wait_until("the terminal and the dashboard agree", PATIENCE, || {
         let answer = browser.text("#everybody");
         let shown = at_terminal(&stage.director.admin_socket(), "status").to_lowercase();
@@ -144,6 +136,7 @@ fn the_first_line_is_right_in_each_situation() {
     // Backends that fail their checks, and stay in service.
     drop(doors.split_off(4));
     says(&stage, &browser, "1 of 5 backends fails its checks");
+    browser.wait_text("#notes", "At this proxy: 1 of 5 backends fails its checks");
     drop(doors);
     says(&stage, &browser, "No: ");
     wait_until("the verdict is no", PATIENCE, || {

@@ -95,6 +95,7 @@ fn both_leave(stage: &Stage, other: &Director, browser: &Browser) {
         browser,
         &format!("Partly: proxy {address}:9090 has left the tier"),
     );
+    browser.wait_text("#notes", "has left the tier");
     browser.wait_text("#directors", "drained");
     keep("page-left", browser);
     let ring = homing(&stage.director, &["ring", "status"]);
@@ -134,6 +135,7 @@ fn every_view_shows_the_logins_and_faults_of_two_proxies() {
     let (stage, mut others) = Stage::proxies(2, port, &settings);
     let browser = open(&stage, READ);
     says(&stage, &browser, "mail.pem: it expired on ");
+    browser.wait_text("#findings", "expired on ");
     install(authority.give([127, 0, 0, 1].into()));
     let logins = figures_move(&stage, &browser);
     other_views_count(&stage, logins);

@@ -280,7 +280,13 @@ fn a_proxy_stops_serving_only_while_an_authenticated_majority_refuses_it() {
         assert!(log_in(alone, "ann").is_some());
         alone.wait_log("split ring: this proxy reaches 1 of 3 proxies");
         assert!(has_metric(alone, "homing_ring_directors_missing 2"));
-        assert!(said(alone, "status").contains("this director is alone, 1 of 3"));
+        let status = said(alone, "status");
+        // The note becomes a finding after some seconds.
+        assert!(
+            status.contains("this proxy is alone, 1 of 3")
+                || status.contains("nothing is heard from prox"),
+            "{status}"
+        );
         let table = said(alone, "ring status");
         assert!(
             table.contains(ALONE) && !table.contains("ring synced"),

@@ -255,7 +255,8 @@ fn an_expired_certificate_is_in_the_log_and_the_status() {
     let warning = format!("certificate {}: it expired on ", file.display());
     stage.homing.wait_said(&format!("WARN {warning}"));
     wait_until(&warning, || {
-        order(&stage.homing.site, &["status"]).1.contains(&warning)
+        let (_, status) = order(&stage.homing.site, &["status"]);
+        status.contains(file.to_str().unwrap()) && status.matches(" expired on ").count() == 1
     });
     let json = stage.http("/api/v1/status");
     assert!(json.contains(&format!("Partly: {warning}")), "{json}");

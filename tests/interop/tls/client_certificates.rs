@@ -188,10 +188,10 @@ fn wait_crl_expires(homing: &Homing, at: f64) {
 /// The CRL in `ca.pem` has expired when 2002 began.
 fn assert_warns_of_the_crl(homing: &Homing) {
     let warning = format!(
-        "certificate revocation list {}: the CRL of \"CN=authority of a test\" expired on 2002-01-01",
+        "{}: the CRL of \"CN=authority of a test\" expired on 2002-01-01",
         homing.site.path("ca.pem").display()
     );
-    homing.wait_said(&format!("WARN {warning}"));
+    homing.wait_said(&format!("WARN certificate revocation list {warning}"));
     wait_crl_expires(homing, 1_009_843_200.0);
     wait_until(&warning, || {
         order(&homing.site, &["status"]).1.contains(&warning)

@@ -75,6 +75,12 @@ impl<B, P: Proxy> Tier<B, P> {
         fs::read_to_string(self.path(name)).unwrap_or_default()
     }
 
+    /// Waits until `homing status` at the first proxy has this text. A verdict may be a second old.
+    #[track_caller]
+    pub fn wait_status(&self, text: &str) {
+        wait_until(text, || self.answer(0, &["status"]).contains(text));
+    }
+
     pub fn proxy_ip(&self, proxy: usize) -> Ipv4Addr {
         self.template.proxy_ip(&self.site, proxy)
     }

@@ -326,8 +326,10 @@ mod interop {
             });
             assert_eq!(logins(site)["state_unwritable"], true);
             assert_eq!(metric(site, "homing_state_unwritable"), 1.0);
-            let (status, said) = order(site, &["status"]);
-            assert!(status == 0 && said.contains(&warning), "{status}: {said}");
+            wait_until("the verdict has the warning", || {
+                let (status, said) = order(site, &["status"]);
+                status == 0 && said.contains(&warning)
+            });
             assert_eq!(http(site, "/readyz"), "ok\n");
             Client::log_in(self.imap, "ann");
         }

@@ -117,11 +117,7 @@ fn lost_records_stop_logins_until_a_backup_is_restored() {
         (0..2).for_each(|proxy| fs::remove_file(file(tier, proxy)).unwrap())
     });
     assert_eq!([tier.home("ann@x"), tier.home("ben@x")], [None, None]);
-    tier.expect(
-        &["status"],
-        0,
-        "homes are unknown: user_map requires home records",
-    );
+    tier.wait_status("homes are unknown: user_map requires home records");
     for words in [
         &["user", "home", "--export"][..],
         &["user", "home", "ben@x", "new"],

@@ -116,11 +116,7 @@ fn the_last_answers_of_a_socketmap_serve_through_its_outage_and_the_status_shows
         ["ann@x", "ben@x", "cleo@x"].map(|user| tier.home(user)),
         [Some(NEW), Some(NEW), None]
     );
-    tier.expect(
-        &["status"],
-        0,
-        "no database: users without a cached response fail temporarily",
-    );
+    tier.wait_status("no database: users without a cached response fail temporarily");
     server.behave(Behaviour::Answers);
     wait_until("the status sees the recovery", || {
         !status_says(&tier, "homes are unknown")

@@ -188,7 +188,7 @@ fn a_suspension_ends_sessions_survives_the_death_of_all_proxies_and_is_shown() {
         listed["by"].as_str().unwrap().starts_with("pid "),
         "{listed}"
     );
-    tier.expect(&["status"], 0, "user ann@x has been suspended for ");
+    tier.wait_status("user ann@x has been suspended for ");
     assert!(
         http(&tier.proxies[0].site, "/api/v1/status").contains("user ann@x has been suspended")
     );
@@ -232,7 +232,7 @@ fn without_state_path_or_map_nobody_is_suspended_or_migrated() {
     tier.expect(&["migrate", "ann@x", "new", "--run", GOOD], 75, &reason);
     assert_eq!((tier.suspended(), tier.home("ann@x")), (vec![], Some(OLD)));
     tier.wait_metric("homing_homes_unsupported 1.0");
-    tier.expect(&["status"], 0, "state_path");
+    tier.wait_status("state_path");
 
     // Nor does a changed home come in by a restart.
     fs::write(tier.path("map0"), "@x old\nann@x new\n").unwrap();
@@ -323,11 +323,7 @@ fn a_user_is_resumed_only_where_the_command_and_all_maps_agree() {
     );
     tier.assert_kept_out("cleo@x");
     tier.wait_metric("homing_user_maps_differ 1.0");
-    tier.expect(
-        &["status"],
-        0,
-        &format!("proxy {} has another user_map", tier.proxy(1)),
-    );
+    tier.wait_status(&format!("proxy {} has another user_map", tier.proxy(1)));
     fs::copy(tier.path("map0"), tier.path("map1")).unwrap();
     migrate(
         "cleo@x",

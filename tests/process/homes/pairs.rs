@@ -192,6 +192,8 @@ fn the_promote_command_runs_between_the_old_sessions_and_the_first_new_one() {
     pair.fail(PRIMARY);
     pair.wait_for_status("It has failed, and is repeated");
     pair.wait_for_status("Need access to UpToDate data");
+    let (_, line) = order(&pair.tier.proxies[1].site, &["status", "--check"]);
+    assert!(line.contains("promote_command"), "{line}");
     wait_until("the old session ends", || old.line().is_empty());
     pair.run(STANDBY);
     let mut waiting = pair.connect(0);

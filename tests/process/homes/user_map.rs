@@ -132,7 +132,9 @@ fn a_wrong_or_truncated_map_leaves_the_old_one_until_it_is_confirmed() {
     let digest = digest_to_confirm(&said);
     assert!(reload(&line).contains("refused"));
     wait_until("the log has it", || line.log().contains(digest));
-    assert!(order(&line.site, &["status"]).1.contains(digest));
+    wait_until("the status has it", || {
+        order(&line.site, &["status"]).1.contains(digest)
+    });
     assert!(http(&line.site, "/metrics").contains("\nhoming_user_map_refused 1"));
     assert!(line.upgrade_in_vain().contains(digest));
 

@@ -5,7 +5,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use crate::process::limits::silent_clients::connect_from;
-use crate::process::rig::stage::Stage;
+use crate::process::rig::stage::{Stage, lone, order};
+use homing_kit::imap_backend::OFFER;
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::{SOON, Site, wait_until};
 
@@ -130,6 +131,40 @@ fn a_load_balancer_without_headers_is_closed_and_named_once() {
     stage.homing.wait_said(&named);
     assert_eq!(stage.homing.log().matches(&named).count(), 1);
     assert_eq!(stage.homing.log().matches("was closed").count(), 1);
+}
+
+#[test]
+fn lost_users_and_lost_headers_page_until_somebody_logs_in() {
+    let (from, network) = balancer();
+    let stage = Stage::with_offers(&[OFFER], |site| {
+        let site = site.append("haproxy = true\n");
+        lone(site)
+            .set("haproxy_trusted_networks", &format!("{network:?}"))
+            .set("login_plain_networks", "\"192.0.2.0/24\"")
+    });
+    let log_in = |user: u8, password: &str| {
+        let header = format!("PROXY TCP4 192.0.2.{user} 192.0.2.1 4711 143\r\n");
+        connect(from, stage.imap, &[header.as_bytes()])
+            .ask(&format!("a LOGIN user{user} {password}"))
+    };
+    let check = || order(&stage.homing.site, &["status", "--check", "--json"]);
+    for (password, response) in [("secret", "a OK"), ("lost", "a NO")] {
+        for user in 11..=15 {
+            assert!(log_in(user, password).starts_with(response));
+        }
+    }
+    wait_until("both faults page", || {
+        connect_from(from, stage.imap)
+            .write_all(b"a NOOP\r\n")
+            .unwrap();
+        std::thread::sleep(Duration::from_secs(1));
+        let (status, verdict) = check();
+        status == 2
+            && verdict.contains("logins_rejected")
+            && verdict.contains("proxy_headers_stopped")
+    });
+    assert!(log_in(16, "secret").starts_with("a OK"));
+    wait_until("the page ends", || check().0 == 0);
 }
 
 #[test]

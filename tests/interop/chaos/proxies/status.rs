@@ -16,15 +16,14 @@ fn warns(health: Health, warning: &str) {
         ..Spec::RING
     });
     let (_, login) = rig.log_in_at(0, BACKENDS[0], "user");
-    // The last line may be the verdict on the tier, which all proxies give.
+    // The other lines are findings on the tier, which all proxies give.
     let stderr = |proxy| {
-        let mut warnings = rig.command(proxy, "status").stderr;
-        warnings.truncate(
+        let warnings = rig.command(proxy, "status").stderr;
+        String::from_iter(
             warnings
-                .find("homing: Can everybody log in?")
-                .unwrap_or(warnings.len()),
-        );
-        warnings
+                .split_inclusive('\n')
+                .filter(|line| !line.contains(". Next: ")),
+        )
     };
     assert_eq!(stderr(2), "");
     rig.cut(2, &[login.backend]);
