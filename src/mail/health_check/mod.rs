@@ -84,6 +84,9 @@ impl HealthDialogue {
             (Some(Awaited::Capabilities | Awaited::Challenge | Awaited::Login), _) => {
                 "no response to the login"
             }
+            (Some(Awaited::Inbox), _) if backend.syntax.name == Protocol::Pop3.name() => {
+                "a login, and no response to STAT"
+            }
             (Some(Awaited::Inbox), _) => "a login, and no response to EXAMINE INBOX",
         };
         missing.to_owned()

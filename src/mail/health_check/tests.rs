@@ -194,7 +194,8 @@ fn logins_by_plain_and_by_commands() {
             ("+OK ready", "CAPA|"),
             (POP3_LIST, "AUTH PLAIN|"),
             ("+ ", plain),
-            ("+OK Logged in.", "<done QUIT>"),
+            ("+OK Logged in.", "STAT|"),
+            ("+OK 0 0", "<done QUIT>"),
         ],
     );
     talk(
@@ -203,7 +204,8 @@ fn logins_by_plain_and_by_commands() {
             ("+OK ready", "CAPA|"),
             (POP3_LIST, "USER probe|"),
             ("+OK", "PASS se\"cr\\et|"),
-            ("+OK Logged in.", "<done QUIT>"),
+            ("+OK Logged in.", "STAT|"),
+            ("+OK 0 0", "<done QUIT>"),
         ],
     );
 }

@@ -121,10 +121,10 @@ fn parse_check(awaited: Awaited, line: &[u8]) -> Response {
     }
 }
 
-/// The login itself opens INBOX.
+/// Dovecot accepts a login before it opens INBOX, so STAT follows.
 fn check(login: Option<(&Credentials, LoginMethod)>) -> Vec<CheckCommand> {
-    match login {
-        None => CheckCommand::noop(None),
+    let mut commands = match login {
+        None => return CheckCommand::noop(None),
         Some((login, LoginMethod::Command)) => vec![
             CheckCommand::new(&[b"USER ", &login.user], Awaited::Login),
             CheckCommand::new(&[b"PASS ", login.password()], Awaited::Login),
@@ -133,5 +133,7 @@ fn check(login: Option<(&Credentials, LoginMethod)>) -> Vec<CheckCommand> {
             let messages = sasl_messages(mechanism, &login.user, login);
             CheckCommand::login(sasl_lines("AUTH", mechanism, messages, 0))
         }
-    }
+    };
+    commands.push(CheckCommand::new(&[b"STAT"], Awaited::Inbox));
+    commands
 }

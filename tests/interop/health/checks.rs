@@ -182,6 +182,24 @@ fn refuses(version: Version) {
     homing.wait_down(second, true);
 }
 
+/// Both versions accept the login first.
+#[test]
+fn lost_storage_fails_the_logins_of_imap_and_pop3() {
+    let tier = fully_checked(|site, number, certified| {
+        let (version, location) = [
+            (Version::V23, "mail_location = maildir:/nonexistent/mail\n"),
+            (Version::V24, "mail_path = /nonexistent/mail\n"),
+        ][number];
+        certified.dovecot_with(site, number, version, location)
+    });
+    for backend in [0, 1].map(|number| tier.backend_ip(number)) {
+        for check in CHECKS.iter().filter(|check| check.contains('-')) {
+            tier.proxies[0].wait_state(backend, check, "down");
+        }
+        tier.proxies[0].wait_state(backend, "pop3", "up");
+    }
+}
+
 /// Gives the only password database of a Dovecot another password than the site's.
 fn change_password(site: &Site, dovecot: &mut Dovecot) {
     dovecot.stop();
