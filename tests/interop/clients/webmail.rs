@@ -14,7 +14,7 @@ use homing_kit::e2e::{
 };
 
 /// Where `tests/setup.sh` unpacks the webmail software.
-const ROOT: &str = "/var/cache/homing/webmail";
+pub const ROOT: &str = "/var/cache/homing/webmail";
 const LOGINS: usize = 10;
 
 /// PHP's own web server with Roundcube, which reads mail at `imap` and sends it at `smtp`.

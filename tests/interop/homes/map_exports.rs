@@ -7,6 +7,7 @@ use std::process::{Child, Command, Stdio};
 
 use homing_kit::manual::block;
 
+use crate::interop::rig::customer_names::{assert_only_bad_names_are_omitted, customer_names};
 use crate::process::homes::migration::{NEW, OLD, TwoTags};
 use crate::process::rig::stage::give;
 use homing_kit::standalone::homing::end_with_us;
@@ -14,6 +15,7 @@ use homing_kit::standalone::wait_until;
 
 /// Where `tests/setup.sh` has unpacked both.
 const SERVERS: &str = "/var/cache/homing/directories";
+const SCRIPT: &str = "/usr/local/sbin/export-user-map";
 const NOBODY: u32 = 65_534;
 
 /// A server process, which is killed when this is dropped.
@@ -47,14 +49,47 @@ fn succeed(command: &mut Command) {
     );
 }
 
+/// Installs the manual's script, and returns `command` with its path.
+fn with_script(tier: &TwoTags, command: &str) -> String {
+    let script = block("docs/guides/map-exports.md", "python", "BAD_NAME")
+        .replace("/etc/homing/users", tier.path("map0").to_str().unwrap());
+    let path = tier.path("export-user-map");
+    fs::write(&path, script).unwrap();
+    command.replace(SCRIPT, &format!("python3 {}", path.display()))
+}
+
+/// Exports rows of name and tag. Returns the script's standard error; as an error if it fails.
+fn export_rows(tier: &TwoTags, rows: &[(&str, &str)]) -> Result<String, String> {
+    let lines = rows
+        .iter()
+        .map(|(name, tag)| format!("\"{}\",{tag}\n", name.replace('"', "\"\"")));
+    fs::write(tier.path("rows"), String::from_iter(lines)).unwrap();
+    let command = format!(
+        "cd {}; {SCRIPT} csv cat rows 2> said",
+        tier.path("").display()
+    );
+    let result = tier.try_recipe(&with_script(tier, &command), &[]);
+    result
+        .map(|_| tier.read("said"))
+        .map_err(|_| tier.read("said"))
+}
+
 /// The export gives ann the new tag and ben the old one. Without its server it leaves the map as it is.
-fn check_export(tier: &TwoTags, script: &str, environment: &[(&str, String)], server: Server) {
+/// The server also has two names that must be omitted, one of which would add a line for everybody.
+fn check_export(tier: &TwoTags, command: &str, environment: &[(&str, String)], server: Server) {
+    let script = &with_script(tier, command);
     chown(tier.path("map0"), None, Some(NOBODY)).unwrap();
     tier.expect(&["user", "home", "--init"], 0, "");
     tier.expect(&["user", "home", "cleo@x", "new"], 0, "");
     wait_until("the export succeeds", || {
         tier.try_recipe(script, environment).is_ok()
     });
+    let said = tier
+        .try_recipe(&format!("exec 2>&1\n{script}"), environment)
+        .unwrap();
+    for name in ["*@x", r"* new\neve@x"] {
+        assert!(said.contains(&format!("omitted '{name}'")), "{said}");
+    }
     let map = tier.read("map0");
     fs::write(tier.path("map1"), &map).unwrap();
     give(&tier.proxies[1], &["user-map", "--reload"]);
@@ -95,12 +130,13 @@ fn the_export_from_postgresql_works() {
             .is_ok()
     });
     let table = "CREATE TABLE mailboxes (email text, home text); \
-                 INSERT INTO mailboxes VALUES ('Ann@x', 'new'), ('ben@x', 'old'), ('cleo@x', 'old')";
+                 INSERT INTO mailboxes VALUES ('Ann@x', 'new'), ('ben@x', 'old'), ('cleo@x', 'old'), \
+                 ('*@x', 'new'), ('* new\neve@x', 'new')";
     tier.try_recipe(&format!("psql -d mail -c \"{table}\""), &environment)
         .unwrap();
     check_export(
         &tier,
-        &block("docs/guides/local-disks.md", "bash", "psql"),
+        &block("docs/guides/map-exports.md", "bash", "psql"),
         &environment,
         server,
     );
@@ -123,6 +159,9 @@ fn the_export_from_openldap_works() {
              uid: {user}\ncn: {user}\nsn: {user}\nmailHost: {home}\nmail: {user}@x\nmail: {user}@y\n\n"
         );
     }
+    // Two more values for the last entry. The second is "* new\neve@x".
+    entries.pop();
+    entries += "mail: *@x\nmail:: KiBuZXcKZXZlQHg=\n";
     fs::write(tier.path("entries"), entries).unwrap();
     let config = tier.path("slapd.conf");
     succeed(
@@ -136,8 +175,42 @@ fn the_export_from_openldap_works() {
     let mut slapd = program("slapd");
     slapd.args(["-d", "0", "-h", &address, "-f"]).arg(&config);
     let server = Server(slapd.spawn().unwrap());
-    let script = block("docs/guides/local-disks.md", "bash", "ldapsearch")
+    let script = block("docs/guides/map-exports.md", "bash", "ldapsearch")
         .replace("ldaps://ldap.example.org", &address);
     check_export(&tier, &script, &[], server);
     assert_eq!(tier.home("ann@y"), Some(NEW));
+}
+
+#[test]
+fn an_export_omits_only_bad_names_and_restores_a_rejected_map() {
+    let tier = TwoTags::start();
+    tier.expect(&["user", "home", "--init"], 0, "");
+    let names = customer_names();
+    let mut rows = Vec::from_iter(names.iter().map(|name| (name.as_str(), "old")));
+    let said = export_rows(&tier, &rows).unwrap();
+    let map = tier.read("map0");
+    assert_only_bad_names_are_omitted(&map, "old", &said);
+
+    rows.push(("dan@x", "typo"));
+    let said = export_rows(&tier, &rows).unwrap_err();
+    assert!(said.contains("no backend has the tag 'typo'"), "{said}");
+    assert_eq!(tier.read("map0"), map);
+
+    let rivals = [
+        ("ann+shop@x", "new"),
+        ("ann@x", "old"),
+        ("ben+shop@x", "new"),
+        ("Cleo@bücher.example", "old"),
+        ("cleo@xn--bcher-kva.example", "new"),
+    ];
+    let said = export_rows(&tier, &rivals).unwrap_err();
+    assert_eq!(tier.read("map0"), map);
+    let (_, digest) = said.split_once("--confirm ").expect(&said);
+    tier.expect(&["user-map", "--confirm", &digest[..16]], 0, "");
+    let said = export_rows(&tier, &rivals).unwrap();
+    assert_eq!(said.matches("has another tag").count(), 3, "{said}");
+    assert_eq!(
+        tier.read("map0"),
+        "ann@x old\nben+shop@x new\nrequire home records\n"
+    );
 }

@@ -2,6 +2,7 @@
 
 #[macro_use]
 pub mod cases;
+pub mod customer_names;
 pub mod mail_only;
 pub mod mixed_backends;
 pub mod plain_client;

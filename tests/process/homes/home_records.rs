@@ -251,7 +251,15 @@ fn records_are_exported_into_the_map_and_pruned() {
     }
     tier.expect(&["user", "home", "--prune"], 0, "1 record removed, 2 kept");
 
-    tier.run_recipe(&block("docs/guides/home-records.md", "bash", "--export"));
+    let merge = block("docs/guides/home-records.md", "bash", "--export");
+    let map = tier.read("map0");
+    let with_another_spelling = format!("{map}ben+shop@x old\n");
+    fs::write(tier.path("map0"), &with_another_spelling).unwrap();
+    let said = tier.try_recipe(&merge, &[]).unwrap_err();
+    assert!(said.contains("ben@x has the tag 'old'"), "{said}");
+    assert_eq!(tier.read("map0"), with_another_spelling);
+    fs::write(tier.path("map0"), map).unwrap();
+    tier.run_recipe(&merge);
     tier.set_maps(&tier.read("map0"));
     assert!(!tier.read("map0").contains("require"));
     tier.expect(&["user", "home", "--prune"], 0, "2 records removed, 0 kept");

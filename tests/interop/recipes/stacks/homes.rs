@@ -8,24 +8,22 @@ use homing_kit::manual::block;
 use homing_kit::standalone::Homing;
 use rcgen::{CertifiedKey, generate_simple_self_signed};
 
+use super::ispconfig_export;
 use super::rig::{add_addresses, check_logins, start_dovecot, start_homing, wait_for_logins};
+use crate::interop::clients::webmail;
 use crate::interop::recipes::machine;
 
 /// The user of each server.
 const USERS: [&str; 2] = ["ann@example.org", "bob@example.net"];
 const HOSTS: [u8; 2] = [11, 12];
 
-/// Answers the export's queries from ISPConfig's table. Eve has taken Bob's address as her login name.
-/// Di's server is no backend.
-const MYSQL: &str = r#"#!/usr/bin/python3
-import sqlite3, sys
-database = sqlite3.connect(":memory:")
-database.executescript("""CREATE TABLE mail_user (email, login, server_id);
-INSERT INTO mail_user VALUES ('ann@example.org', 'ann@example.org', 1), ('bob@example.net', 'web2-bob', 2),
-    ('eve@example.org', 'bob@example.net', 1), ('cy@example.org', '', 1), ('di@example.com', 'di', 3)""")
-for row in database.execute(sys.argv[-1]):
-    print(*row, sep="\t")
-"#;
+const MASTER_LOGINS: &str = "auth_master_user_separator = *
+passdb {
+  driver = passwd-file
+  args = /etc/masters
+  master = yes
+}
+";
 
 struct Servers {
     dovecots: [Dovecot; 2],
@@ -116,7 +114,9 @@ fn each_domain_reaches_its_mailcow() {
         return;
     }
     let dovecot = block("docs/stacks/mailcow.md", "dovecot-2.3", "trusted")
-        + "protocols = imap pop3 sieve\ndisable_plaintext_auth = yes\nssl_options = no_ticket\n";
+        + "protocols = imap pop3 sieve\ndisable_plaintext_auth = yes\nssl_options = no_ticket\n"
+        + MASTER_LOGINS;
+    fs::write("/etc/masters", "admin@mailcow.local:{PLAIN}other\n").expect("a file");
     let postfix = block("docs/stacks/mailcow.md", "postfix", "xclient");
     let servers = Servers::start(USERS, &dovecot, &postfix);
     machine::install(
@@ -127,6 +127,40 @@ fn each_domain_reaches_its_mailcow() {
     let commands = block("docs/stacks/mailcow.md", "bash", "--login");
     check_logins(&homing, &commands, &servers.site.password, 4);
     servers.wait_for_client_addresses(&["imap", "pop3", "managesieve"]);
+    for (dovecot, user) in servers.dovecots.iter().zip(USERS) {
+        machine::shell(&format!(
+            "curl -sSk --noproxy '*' -u '{user}*admin@mailcow.local:other' imaps://10.1.0.2"
+        ));
+        let login = format!("Login: user=<{user}>, method=PLAIN, rip=10.1.0.2,");
+        wait_until(&login, PATIENCE, || dovecot.log_text().contains(&login));
+    }
+}
+
+#[test]
+fn mailcow_announces_the_ports_of_the_proxy() {
+    if !machine::enter() {
+        return;
+    }
+    add_addresses("10.1.0.2");
+    // Backends without a route: the listeners take all addresses of the machine.
+    let settings =
+        block("docs/stacks/mailcow.md", "toml", "backends").replace("10.2.0.", "192.0.2.");
+    machine::install("/etc/homing/users", "@example.org cow1\n");
+    let _homing = start_homing(&settings);
+    let client = r#"
+        $context = stream_context_create(['ssl' => ['verify_peer' => false, 'verify_peer_name' => false]]);
+        foreach ($autodiscover_config as $service => $announced) {
+            foreach (array_diff_key($announced, ['server' => '']) as $kind => $port) {
+                $scheme = $kind == 'port' && $service != 'sieve' ? 'tls' : 'tcp';
+                echo $service, ' ', fread(stream_socket_client("$scheme://10.1.0.2:$port", context: $context), 3), ',';
+            }
+        }"#;
+    let announced = block("docs/stacks/mailcow.md", "php", "autodiscover_config");
+    machine::install("/run/client.php", &(announced + client));
+    assert_eq!(
+        machine::shell(&format!("{}/php /run/client.php", webmail::ROOT)),
+        "imap * O,imap * O,pop3 +OK,pop3 +OK,smtp 220,smtp 220,sieve \"IM,"
+    );
 }
 
 #[test]
@@ -137,14 +171,10 @@ fn an_address_and_a_login_name_reach_their_ispconfig_servers() {
     let dovecot = block("docs/stacks/ispconfig.md", "dovecot-2.3", "trusted")
         + "protocols = imap pop3\ndisable_plaintext_auth = no\nimap_capability = +SPECIAL-USE XLIST\n";
     let postfix = block("docs/stacks/ispconfig.md", "postfix", "xclient");
+    // Before the machine has the servers' addresses, which `homing check` would take for the proxy's own.
+    ispconfig_export::prepare();
+    ispconfig_export::run(&ispconfig_export::ROWS, None).unwrap();
     let servers = Servers::start([USERS[0], "web2-bob"], &dovecot, &postfix);
-    machine::install("/usr/local/sbin/mysql", MYSQL);
-    machine::install("/etc/homing/users", "");
-    machine::install("/etc/homing/aliases", "");
-    let export = block("docs/stacks/ispconfig.md", "bash", "mail_user");
-    machine::shell(&format!(
-        "chmod 700 /usr/local/sbin/mysql\nPATH=/usr/local/sbin:$PATH\n{export}"
-    ));
     let homing = start_at_one_port_each(block("docs/stacks/ispconfig.md", "toml", "backends"));
     let commands = block("docs/stacks/ispconfig.md", "bash", "--login");
     check_logins(&homing, &commands, &servers.site.password, 3);

@@ -30,11 +30,16 @@ pub fn start_dovecot(site: &Site, host: u8, settings: &str) -> Dovecot {
     })
 }
 
-/// Starts Homing with a page's settings, and the certificate that they name.
-pub fn start_homing(settings: &str) -> Homing {
+/// Installs the certificate that the pages' settings name.
+pub fn install_certificate() {
     let (certificate, key) = Authority::new().give([10, 1, 0, 2].into());
     machine::install("/etc/homing/cert.pem", &certificate);
     machine::install("/etc/homing/key.pem", &key);
+}
+
+/// Starts Homing with a page's settings, and the certificate that they name.
+pub fn start_homing(settings: &str) -> Homing {
+    install_certificate();
     machine::start_homing(&[&machine::at_first_proxy(settings)])
 }
 
