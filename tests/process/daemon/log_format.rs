@@ -118,7 +118,10 @@ fn a_blocked_log_counts_what_it_drops_and_keeps_commands() {
             let clients = [(); 50].map(|()| {
                 let mut client = TcpStream::connect(tier.imap(0)).unwrap();
                 client.set_read_timeout(Some(SOON)).unwrap();
-                client.write_all(b"a LOGOUT\r\n").unwrap();
+                // Only a client that has tried to log in gets a log line.
+                client
+                    .write_all(b"a AUTHENTICATE NONE\r\nb LOGOUT\r\n")
+                    .unwrap();
                 client
             });
             for mut client in clients {

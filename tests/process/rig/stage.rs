@@ -91,8 +91,8 @@ pub fn give(proxy: &Homing, words: &[&str]) {
 
 /// What a command lists.
 pub fn list(proxy: &Homing, words: &[&str]) -> Vec<Value> {
-    let (status, said) = order(&proxy.site, &[words, &["--json"]].concat());
-    assert_eq!(status, 0, "{words:?}: {said}");
+    let (status, said, warnings) = run(proxy.site.admin_command(&[words, &["--json"]].concat()));
+    assert_eq!(status, 0, "{words:?}: {said}{warnings}");
     serde_json::from_str(&said).unwrap_or_else(|error| panic!("{error}: {said}"))
 }
 
