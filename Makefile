@@ -337,8 +337,8 @@ pictures: ## pictures of latency, in target/pictures
 site: ## the manual as a searchable site with checked links, in target/site
 	python3 dist/manual.py target/site
 
-screenshots: ## the dashboard's pictures in docs/images; as root
-	HOMING_SCREENSHOTS=$(CURDIR)/docs/images $(INTEGRATION) --test-threads 2 http::page:: http::proxies::
+# Run it only when the picture has become wrong: each version stays in git's history.
+screenshots: ## the dashboard's picture in docs/images; as root
 	$(CARGO) build --release --workspace
 	python3 tests/lab/screenshot.py target/release/homing docs/images/dashboard.png
 
@@ -375,7 +375,7 @@ advisories: ## the dependencies against RustSec's advisories; fails where they c
 	sh tests/setup.sh tools
 	@$(CARGO) deny fetch db || { \
 	    echo "make advisories: nothing was checked: RustSec's database cannot be fetched." \
-	        "Allow git to reach GitHub, or name a mirror (SECURITY.md)." >&2; exit 1; }
+	        "Allow git to reach GitHub, or name a mirror (docs/reference/threat-model.md)." >&2; exit 1; }
 	$(CARGO) deny --workspace check advisories
 
 # It needs what `deb` and `rpm` do, podman and helm.

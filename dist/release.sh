@@ -13,8 +13,7 @@ fail() {
 for program in git podman helm; do
     command -v "$program" > /dev/null || fail "$program is missing: install it"
 done
-# `make release-check` writes its record as it goes, and nothing is built from that.
-[ -z "$(git status --porcelain -- . ':!tests/lab/release-check.txt')" ] ||
+[ -z "$(git status --porcelain)" ] ||
     fail "the files would name a commit that they are not built from: commit your changes"
 [ "${HOMING_PROFILE:-dist}" = dist ] || fail "a release is built with the profile dist: unset HOMING_PROFILE"
 dist/cargo.py --pgo-inputs | cmp -s - dist/pgo/inputs.txt || fail "dist/pgo is for another build: run make pgo"

@@ -2,7 +2,7 @@
 """All that must pass before a release, in parts: release_check.py [PART... | status]
 
 Without an argument each part runs that has not passed at this commit. A part that fails stops no other. The table at
-the end says at which commit each part has last passed. release-check.txt keeps that, so commit it.
+the end says at which commit each part has last passed. release-check.txt keeps that, outside git.
 
 Needs root. Some parts need micromamba, and `advisories` needs GitHub.
 """
@@ -61,7 +61,8 @@ class Pass(NamedTuple):
 
 
 def read_record() -> dict[str, Pass]:
-    rows = (line.split() for line in RECORD.read_text().splitlines() if line and not line.startswith("#"))
+    lines = RECORD.read_text().splitlines() if RECORD.exists() else []
+    rows = (line.split() for line in lines if line and not line.startswith("#"))
     return {name: Pass(*fields) for name, *fields in rows}
 
 
@@ -71,8 +72,8 @@ def write_record(record: dict[str, Pass]) -> None:
 
 
 def is_current(commit: str) -> bool:
-    """Whether the files are those of a commit, apart from the record. False for a commit that git does not know."""
-    difference = ["git", "diff", "--quiet", commit, "--", ".", f":!{RECORD}"]
+    """Whether the files are those of a commit. False for a commit that git does not know."""
+    difference = ["git", "diff", "--quiet", commit, "--"]
     return subprocess.run(difference, stderr=subprocess.DEVNULL, check=False).returncode == 0
 
 

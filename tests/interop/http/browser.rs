@@ -3,7 +3,6 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 
-use homing_kit::base64::unbase64;
 use serde_json::{Value, json};
 
 use homing_kit::e2e::{PATIENCE, wait_until};
@@ -164,20 +163,6 @@ impl Browser {
             "width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 500,
         });
         self.devtools("Emulation.setDeviceMetricsOverride", metrics);
-    }
-
-    /// The whole page as PNG.
-    #[track_caller]
-    pub fn picture(&self) -> Vec<u8> {
-        let page = self.devtools("Page.getLayoutMetrics", json!({}));
-        let (width, height) = (
-            &page["cssContentSize"]["width"],
-            &page["cssContentSize"]["height"],
-        );
-        let clip = json!({ "x": 0, "y": 0, "width": width, "height": height, "scale": 1 });
-        let whole = json!({ "format": "png", "captureBeyondViewport": true, "clip": clip });
-        let taken = self.devtools("Page.captureScreenshot", whole);
-        unbase64(taken["data"].as_str().expect("a picture"))
     }
 
     /// Warnings and errors of the console since the last time.

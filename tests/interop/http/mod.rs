@@ -1,6 +1,5 @@
 //! The HTTP interface of a running proxy, on an address and on a path. They need root and what `tests/setup.sh`
-//! installs (promtool, chromium, chromedriver); without it they fail. `make screenshots` makes the pictures of
-//! docs/operate/monitoring.md.
+//! installs (promtool, chromium, chromedriver); without it they fail.
 //!
 //! | module | what it does |
 //! |---|---|

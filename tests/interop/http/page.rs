@@ -1,7 +1,6 @@
 //! The dashboard, in a real browser.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
 
 use crate::interop::http::browser::Browser;
 use crate::interop::http::stage::{ADMIN, READ, Stage, WRONG, imap_backends};
@@ -242,20 +241,15 @@ fn it_is_usable_on_a_phone_by_day_and_by_night() {
     });
     // Logins come and go like waves, while somebody looks.
     let (mut logins, mut sessions) = (0, std::collections::VecDeque::new());
-    // For a picture that people look at, two minutes.
-    let (samples, pace) = match std::env::var_os("HOMING_SCREENSHOTS") {
-        Some(_) => (60, 1),
-        None => (5, 10),
-    };
     wait_until("there is something to be seen", 4 * PATIENCE, || {
         let drawn = browser.script("return samples.length").as_u64();
         let drawn = drawn.expect("a number");
-        for _ in 0..pace * (8 + (drawn / 3).pow(2) % 13) {
+        for _ in 0..10 * (8 + (drawn / 3).pow(2) % 13) {
             logins += 1;
             sessions.push_front(stage.session(&format!("user{}", logins % 900)));
             sessions.truncate(150);
         }
-        drawn > samples && logins > 900
+        drawn > 5 && logins > 900
     });
     stage
         .admin(
@@ -299,7 +293,6 @@ fn it_is_usable_on_a_phone_by_day_and_by_night() {
         );
         browser.wait_text("#state", "ring synced");
         grounds.push(ground());
-        keep(name, &browser);
     }
     assert_ne!(grounds[0], grounds[1]);
     assert_eq!(grounds[0], grounds[2]);
@@ -328,7 +321,6 @@ fn ten_proxies_and_200_backends_can_be_read() {
     for (name, size) in [("page-many", DESK), ("page-many-phone", PHONE)] {
         browser.look(size, false);
         assert_eq!(browser.script(COVERED), serde_json::json!([]), "{name}");
-        keep(name, &browser);
     }
     browser.click("#backends-all");
     wait_until("all backends", PATIENCE, || count("#backends tr") == 200);
@@ -350,14 +342,4 @@ fn grow(stage: &Stage) {
     stage
         .admin("POST", "/api/v1/flush", r#"{"force": true}"#)
         .expect(200);
-}
-
-/// Keeps a picture for the documentation, where `make screenshots` wants it.
-pub fn keep(name: &str, browser: &Browser) {
-    let picture = browser.picture();
-    assert!(picture.starts_with(b"\x89PNG"), "a picture");
-    if let Some(dir) = std::env::var_os("HOMING_SCREENSHOTS") {
-        let path = PathBuf::from(dir).join(format!("{name}.png"));
-        std::fs::write(path, picture).expect("a picture is written");
-    }
 }

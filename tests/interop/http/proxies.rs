@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::interop::http::browser::Browser;
 use crate::interop::http::logins::says;
-use crate::interop::http::page::{DRAWN, keep, no_complaints, open};
+use crate::interop::http::page::{DRAWN, no_complaints, open};
 use crate::interop::http::stage::{READ, Stage, imap_backends};
 use homing_kit::authority::{Authority, expired};
 use homing_kit::e2e::dovecot::HOMING;
@@ -97,7 +97,6 @@ fn both_leave(stage: &Stage, other: &Director, browser: &Browser) {
     );
     browser.wait_text("#notes", "has left the tier");
     browser.wait_text("#directors", "drained");
-    keep("page-left", browser);
     let ring = homing(&stage.director, &["ring", "status"]);
     for line in ring.lines() {
         let is_other = line.starts_with(&address.to_string());

@@ -52,7 +52,7 @@ ALL_LAYERS = {"no_new_privs", "landlock", "seccomp", "io_uring"}
 
 @dataclass(frozen=True)
 class Platform:
-    """A machine, and what SECURITY.md and tuning.md promise for it."""
+    """A machine, and what docs/reference/threat-model.md and tuning.md promise for it."""
 
     machine: Machine
     # How `uname -rm` begins and ends.

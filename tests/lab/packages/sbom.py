@@ -35,7 +35,7 @@ def list_in(program):
 
 
 def check_agreement(sbom, packages):
-    """The program's list has every crate of the SBOM, and the same root. It may have more (SECURITY.md)."""
+    """The program's list has every crate of the SBOM, and the same root. It may have more."""
     kinds = {(each["name"], each["version"]): each.get("kind", "runtime") for each in packages}
     components = [sbom["metadata"]["component"], *sbom["components"]]
     for each in components:
