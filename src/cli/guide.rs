@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::CommandFactory;
 use clap_complete::Shell;
 
-use super::Cli;
+use super::{Cli, MORE_COMMANDS};
 use homing_daemon::preflight::Exit;
 
 /// The commands that only Homing itself runs.
@@ -30,10 +30,23 @@ fn all_commands() -> clap::Command {
         })
 }
 
+/// The commands that the help names. Completions would offer hidden ones too.
+fn current_commands() -> clap::Command {
+    let all = Cli::command();
+    let current = all
+        .get_subcommands()
+        .filter(|command| !command.is_hide_set() || MORE_COMMANDS.contains(&command.get_name()))
+        .map(|command| command.clone().hide(false));
+    clap::Command::new("homing")
+        .version(homing_os::release::VERSION)
+        .args(all.get_arguments().cloned())
+        .subcommands(current)
+}
+
 /// Prints the completions of a shell.
 pub(super) fn completions(shell: Shell) -> ExitCode {
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut all_commands(), "homing", &mut script);
+    clap_complete::generate(shell, &mut current_commands(), "homing", &mut script);
     print!("{}", String::from_utf8_lossy(&script));
     ExitCode::SUCCESS
 }

@@ -44,10 +44,28 @@ use homing_daemon::start::{RunOptions, USAGE, refuse, run};
 use homing_os::release;
 use homing_settings::{self as settings, ListenAddress};
 
+/// The commands for rare tasks, which the first page of help only names.
+const MORE_COMMANDS: [&str; 11] = [
+    "failover",
+    "failback",
+    "dump",
+    "restore",
+    "user-map",
+    "histogram",
+    "state",
+    "clean",
+    "completions",
+    "man",
+    "version",
+];
+
 /// What the first page of help has below the commands.
-const MORE_HELP: &str = "\
-More commands: failover, failback, dump, restore, user-map, histogram, state, clean, completions, man, version.
-The names of earlier releases keep working: see docs/operate/upgrades.md.";
+fn more_help() -> String {
+    format!(
+        "More commands: {}.\nThe names of earlier releases keep working: see docs/operate/upgrades.md.",
+        MORE_COMMANDS.join(", ")
+    )
+}
 
 /// The text of `--version`.
 fn version() -> &'static str {
@@ -56,7 +74,7 @@ fn version() -> &'static str {
 }
 
 #[derive(Parser)]
-#[command(name = "homing", version = version(), after_help = MORE_HELP)]
+#[command(name = "homing", version = version(), after_help = more_help())]
 #[command(
     about = "A mail proxy for IMAP, POP3, ManageSieve, submission and LMTP that keeps each user on one backend"
 )]

@@ -16,7 +16,9 @@ fn shells_get_completions() {
         let script = homing(&["completions", shell], "").ok();
         assert!(script.contains(has), "{shell}");
         assert!(script.contains("remove-others"), "{shell}");
-        assert!(!script.contains("keeper;"), "{shell}: an internal command");
+        for hidden in ["keeper", "supervise-demo"] {
+            assert!(!script.contains(hidden), "{shell}: {hidden}");
+        }
     }
     let script = homing(&["completions", "bash"], "").ok();
     let file = tempfile::NamedTempFile::new().expect("a file");
