@@ -176,7 +176,7 @@ fn conclude(settings: &Config, file: &Path, args: &CheckArgs) -> ExitCode {
             homing_core::words::counted(sets, "SRV set")
         );
     }
-    let listeners = counted(settings.listeners.len(), "listener");
+    let listeners = counted(settings.listener_tables, "listener");
     println!("{}: valid, {backends}, {listeners}", file.display());
     let is_secure = !args.security || passes_audit(settings, file);
     let has_room = args

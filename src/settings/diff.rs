@@ -10,7 +10,7 @@ use super::{Config, ConfiguredBackend, HealthCheck, Listener, key};
 /// One difference between two configurations.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// The setting; `listener` for a `[[listener]]` table.
+    /// The setting, as the new file spells it; `listener` for a `[[listener]]` table.
     pub key: &'static str,
     /// Whether the change takes effect at once.
     pub reload: Reload,
@@ -38,6 +38,8 @@ fn consequence(name: &str, reload: Reload) -> &'static str {
         ", or an upgrade, while all proxies are drained (docs/operate/upgrades.md, settings of the whole ring)"
     } else if is_rule || is_one_of(&[key::username_alias_file]) {
         "; sessions of mailboxes that have another name now end, and mail clients connect again"
+    } else if reload == Reload::RingDecides {
+        "; use homing backend add, remove or weight"
     } else if name == "listener" {
         ", or an upgrade: run homing upgrade (docs/operate/upgrades.md, changing listeners)"
     } else if reload == Reload::Restart && !is_one_of(&[key::user, key::group]) {
@@ -64,10 +66,10 @@ pub fn diff(old: &Config, new: &Config) -> Vec<Change> {
                 configured_backends(&old.director_mail_servers, &new.director_mail_servers)
             }
         };
-        add(spec.name, spec.reload(), lines);
+        add(new.written_name(spec), spec.reload(), lines);
     }
     add(
-        crate::key::director_mail_servers.name,
+        new.written_name(key::director_mail_servers),
         Reload::Restart,
         mail_services(old, new),
     );

@@ -86,7 +86,12 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
         limits(settings),
         now,
     )
-    .map_err(|error| Refused::config(format!("director_servers: {error}")))?;
+    .map_err(|error| {
+        Refused::config(format!(
+            "{}: {error}",
+            settings.written_name(homing_settings::key::director_servers)
+        ))
+    })?;
     let saved_names = before.members.iter().map(|member| &member.name);
     for name in settings.proxy_names.values().chain(saved_names) {
         known_names::learn(name);
@@ -176,8 +181,12 @@ fn proxy(settings: &homing_settings::Config) -> Result<SnapshotBuilder, Refused>
         tag: &server.tag,
         weight: server.weight,
     });
-    SnapshotBuilder::new(config, seeds)
-        .map_err(|error| Refused::config(format!("director_mail_servers: {error}")))
+    SnapshotBuilder::new(config, seeds).map_err(|error| {
+        Refused::config(format!(
+            "{}: {error}",
+            settings.written_name(homing_settings::key::director_mail_servers)
+        ))
+    })
 }
 
 /// The host names without a prefix among the backends.
@@ -207,7 +216,7 @@ pub fn certificates(
         if settings.has_named_proxies() {
             let what = "the named proxies stay until a restart, and need a secret or certificates";
             return Err(Unusable {
-                setting: "director_servers",
+                setting: settings.written_name(homing_settings::key::director_servers),
                 what: what.to_owned(),
                 source: None,
             });

@@ -13,7 +13,7 @@ use homing_core::words::counted;
 use homing_os::store::FileKind;
 use homing_os::{clock, known_names, privileges};
 use homing_proxy::config::own_certificate_file;
-use homing_settings::Config;
+use homing_settings::{Config, key};
 use homing_wire::health::MarkLine;
 use homing_wire::identity::BackendId;
 
@@ -164,17 +164,18 @@ pub(super) fn listed(settings: &Config) -> Vec<Listed> {
 /// Without a ring nobody else says what the backends are: what was changed in the settings since they were last
 /// read is a command. In a ring that would be one for each proxy, at the time of its restart.
 fn carry_out(settings: &Config, backends: &mut Vec<SavedBackend>, before: Option<&[Listed]>) {
+    let setting = settings.written_name(key::director_mail_servers);
     let Some(before) = before else {
         tracing::info!(
-            "state: the file does not say what director_mail_servers was: the saved backends stay as they are, \
-             and changes of director_mail_servers are carried out from the next start on"
+            "state: the file does not say what {setting} was: the saved backends stay as they are, \
+             and changes of {setting} are carried out from the next start on"
         );
         return;
     };
     let after = listed(settings);
     for change in follow(backends, (before, &after), clock::wall()) {
         let change = change.text();
-        tracing::warn!("state: director_mail_servers was changed: {change}");
+        tracing::warn!("state: {setting} was changed: {change}");
     }
 }
 
@@ -204,6 +205,7 @@ pub(super) fn differences(
     saved: &[SavedBackend],
     removed: &[(BackendId, Wall)],
 ) -> Vec<(BackendId, Wall)> {
+    let setting = settings.written_name(key::director_mail_servers);
     let servers = &settings.director_mail_servers;
     let mut lines = Vec::new();
     let mut gone = removed.to_vec();
@@ -227,7 +229,7 @@ pub(super) fn differences(
             Some(it) if it.tag != server.tag.as_bytes() => {
                 let (old, new) = (String::from_utf8_lossy(&it.tag), &server.tag);
                 tracing::warn!(
-                    "state: {ip} has the tag '{old}', and '{new}' in director_mail_servers: users of that tag may find \
+                    "state: {ip} has the tag '{old}', and '{new}' in {setting}: users of that tag may find \
                      no backend. To change it: homing backend remove {ip}, then homing backend add {ip} --tag '{new}'"
                 );
             }
@@ -245,11 +247,11 @@ pub(super) fn differences(
         .filter(|it| servers.iter().all(|server| server.id != it.id));
     lines.extend(added.map(|it| format!("{} had been added", it.id)));
     for line in lines.iter().take(DIFFERENCES) {
-        tracing::info!("state: not as in director_mail_servers: {line}");
+        tracing::info!("state: not as in {setting}: {line}");
     }
     if let Some(more @ 1..) = lines.len().checked_sub(DIFFERENCES) {
         tracing::info!(
-            "state: {more} not as in director_mail_servers",
+            "state: {more} not as in {setting}",
             more = counted(more, "more backend")
         );
     }

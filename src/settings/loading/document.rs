@@ -49,6 +49,7 @@ pub(crate) fn read(text: &str, problems: &mut Problems<'_>) -> Option<(Document,
         let at = key.span().start;
         let name = key.get_ref().as_ref();
         if name == "listener" {
+            config.listener_tables = value.get_ref().as_array().map_or(1, |tables| tables.len());
             document.listeners = listener::read(value.get_ref(), at, problems);
         } else if name == "health_check" {
             checks = Some((value.get_ref(), at));
@@ -59,6 +60,9 @@ pub(crate) fn read(text: &str, problems: &mut Problems<'_>) -> Option<(Document,
                 let what = format!("{} and {} are one setting", spec.preferred_name, spec.name);
                 problems.error(Some(at), name, what, "one of them");
                 continue;
+            }
+            if name != spec.preferred_name {
+                config.older_names.push(spec.name);
             }
             document.take((spec, at), value, &mut config, problems);
         } else {

@@ -42,6 +42,10 @@ macro_rules! declare_settings {
             pub has_lmtp_backend_timeout: bool,
             /// The file sets `director_max_parallel_moves`, which then also limits the moves of users who wait.
             pub has_move_limit: bool,
+            /// The renamed settings that the file has under their older names.
+            pub older_names: Vec<&'static str>,
+            /// How many `[[listener]]` tables the file has. One table can make several of `listeners`.
+            pub listener_tables: usize,
             /// The `[[tag]]` tables, each with another name.
             pub tags: Vec<TagSettings>,
         }
@@ -82,6 +86,8 @@ macro_rules! declare_settings {
                     has_usual_checks: false,
                     has_lmtp_backend_timeout: false,
                     has_move_limit: false,
+                    older_names: Vec::new(),
+                    listener_tables: 0,
                     tags: Vec::new(),
                 };
                 for spec in TABLE.iter().filter(|spec| !spec.default.is_empty()) {
@@ -111,6 +117,17 @@ macro_rules! declare_settings {
     };
 }
 pub(crate) use declare_settings;
+
+impl Config {
+    /// The name of a setting for messages: as the file spells it, or else as the manual does.
+    pub fn written_name(&self, spec: &Spec) -> &'static str {
+        if self.older_names.contains(&spec.name) {
+            spec.name
+        } else {
+            spec.preferred_name
+        }
+    }
+}
 
 /// When a changed value takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -412,6 +412,19 @@ fn the_reference_has_every_setting() {
 }
 
 #[test]
+fn a_reload_names_a_setting_as_the_file_does() {
+    for name in ["backends", "director_mail_servers"] {
+        let [old, new] = [1, 2].map(|last| {
+            settings(&format!(
+                "{name} = '10.2.0.1-10.2.0.{last}'\n[[listener]]\ntype = 'imap'\n"
+            ))
+        });
+        assert_eq!(diff(&old, &new)[0].key, name);
+        assert_eq!(new.listener_tables, 1);
+    }
+}
+
+#[test]
 fn reloading() {
     let old = settings(EXAMPLE);
     assert_eq!(diff(&old, &old), []);
@@ -429,9 +442,12 @@ fn reloading() {
     assert_eq!(
         changes,
         [
-            "director_mail_servers: would change 10.0.0.120@name2 to 10.0.0.120@name3: not changed in a running proxy",
-            "director_mail_servers: would add 10.3.0.9 (one.example.org): not changed in a running proxy",
-            "director_mail_servers: would remove 10.2.0.30: not changed in a running proxy",
+            "director_mail_servers: would change 10.0.0.120@name2 to 10.0.0.120@name3: not changed in a running proxy; \
+             use homing backend add, remove or weight",
+            "director_mail_servers: would add 10.3.0.9 (one.example.org): not changed in a running proxy; \
+             use homing backend add, remove or weight",
+            "director_mail_servers: would remove 10.2.0.30: not changed in a running proxy; \
+             use homing backend add, remove or weight",
             "director_user_expire: 15 min -> 20 min: needs a restart, or an upgrade, while all proxies are drained \
              (docs/operate/upgrades.md, settings of the whole ring)",
             "lookup_timeout: 45 s -> 9 s: changed",
