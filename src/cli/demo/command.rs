@@ -46,12 +46,17 @@ impl RunningCommand {
     }
 
     /// Waits for the command's success, and returns its standard output.
-    pub(super) fn finish(mut self) -> Result<String, DemoError> {
+    pub(super) fn finish(self) -> Result<String, DemoError> {
+        self.finish_with(0)
+    }
+
+    /// As [`RunningCommand::finish`], for a command that must exit with `code`.
+    pub(super) fn finish_with(mut self, code: i32) -> Result<String, DemoError> {
         let status = eventually(|| {
             let status = self.status()?;
             status.ok_or_else(|| self.failure("it does not end".to_owned()))
         })?;
-        if !status.success() {
+        if status.code() != Some(code) {
             let message = read_all(self.child.stderr.take())?;
             return Err(self.failure(format!("{status}: {}", message.trim_end())));
         }

@@ -100,6 +100,7 @@ impl<'a> Tour<'a> {
         self.sessions.leave(ip)?;
         let seconds = clock::mono().duration_since(crashed).as_secs_f64();
 
+        self.show_verdict(ip)?;
         self.show_status_of_failed(ip)?;
         self.sessions.verify(self.tier.backends())?;
         passed(format_args!(
@@ -123,6 +124,25 @@ impl<'a> Tour<'a> {
                 format!("backend {ip} has got none of {USERS} users")
             })?;
         }
+        Ok(())
+    }
+
+    /// Quotes the verdict's answer and its cause. The details behind them do not fit the line.
+    fn show_verdict(&self, failed: IpAddr) -> Result<(), DemoError> {
+        const COMMAND: &str = "status --check";
+        const AT_RISK: i32 = 1;
+        prompt(COMMAND);
+        let verdict = eventually(|| {
+            let verdict = self
+                .operators_proxy()
+                .command(COMMAND)?
+                .finish_with(AT_RISK)?;
+            check(verdict.contains(&failed.to_string()), || {
+                format!("the verdict does not name backend {failed}: {verdict}")
+            })?;
+            Ok(verdict)
+        })?;
+        quote(&Vec::from_iter(verdict.split(": ").take(2)).join(": "));
         Ok(())
     }
 
