@@ -6,6 +6,7 @@
 
 pub use homing_admin as admin;
 pub use homing_api as api;
+pub use homing_certificates as certificates;
 pub use homing_cli as cli;
 pub use homing_cluster as cluster;
 pub use homing_core as core;

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use ipnet::IpNet;
 
 use crate::shell;
+use homing_certificates::certificate_files;
 use homing_daemon::start::faults::{programs, unprivileged_user};
 use homing_os::container;
-use homing_proxy::certificate_files;
 use homing_settings::mail::{asks_dovecot, serves_mail, serves_only_mail};
 use homing_settings::mail_auth::{AuthServerAddress, MailAuth, without_query};
 use homing_settings::user_map::{SocketmapAddress, UserMapSource};

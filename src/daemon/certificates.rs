@@ -14,12 +14,12 @@ use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, unbounded};
 use crate::keeper::{
     MAX_SENT_AT_ONCE, Scope, preview_certificates, read_certificates, scan_certificates,
 };
+use homing_certificates::certificate_files::{self, Content};
+use homing_certificates::certificates::Certificates;
+use homing_certificates::scanner::{self, Feed};
+use homing_certificates::status::ScannerFault;
 use homing_os::threads::{self, Cpus};
 use homing_os::wiping_allocator::release_free_memory;
-use homing_proxy::certificate_files::{self, Content};
-use homing_proxy::certificates::Certificates;
-use homing_proxy::tls::scanner::{self, Feed};
-use homing_proxy::tls::status::ScannerFault;
 use homing_proxy::{MailProxy, MailThreads};
 use homing_settings::mail::serves_mail;
 use homing_settings::{Certificate, Config};

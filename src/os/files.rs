@@ -1,4 +1,4 @@
-//! Replaces a file atomically, and notices without reading a file that it has changed or is a copy.
+//! Replaces a file atomically, makes unnamed ones, and notices without reading a file that it has changed or is a copy.
 
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::io;
@@ -90,4 +90,26 @@ pub fn mark(file: PathBuf) -> Mark {
         )
     });
     (file, data)
+}
+
+/// Makes a file that vanishes when it is closed.
+///
+/// # Errors
+/// `directory` is missing or not writable.
+pub fn unnamed_file(directory: &Path) -> io::Result<File> {
+    let mut options = OpenOptions::new();
+    options.read(true).write(true).mode(0o600);
+    match options
+        .clone()
+        .custom_flags(libc::O_TMPFILE | libc::O_EXCL)
+        .open(directory)
+    {
+        // NFS and some overlays have no O_TMPFILE.
+        Err(error) if error.raw_os_error() == Some(libc::EOPNOTSUPP) => {
+            let path = directory.join(format!("homing-{:016x}", crate::random::seed()));
+            let file = options.create_new(true).open(&path)?;
+            fs::remove_file(path).map(|()| file)
+        }
+        opened => opened,
+    }
 }

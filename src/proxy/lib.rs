@@ -14,7 +14,6 @@
 //! | `limits` | how much one client, user or backend may take |
 //! | `sockets` | buffers, keepalive and the orderly close |
 //! | `spool_files` | the thread that writes and reads large messages |
-//! | [`tls`] | certificates and session tickets for clients; the expiry of all certificates |
 //! | `backend` | how backends are reached; kicks and copies there |
 //! | `auth` | who checks passwords, and what a wrong one costs |
 //! | [`capacity`] | the limits of the host, and how much of them the clients take |
@@ -63,7 +62,6 @@ mod tests;
 mod thread;
 mod thread_link;
 mod timers;
-pub mod tls;
 mod token;
 pub mod trace;
 mod traffic;
@@ -77,7 +75,6 @@ pub use listen::maintenance;
 pub use listen::test_logins::TestLoginError;
 pub use mail_proxy::MailProxy;
 pub use metrics::{counts, login_times};
-pub use tls::{certificate_files, certificates};
 pub use upgrade::SessionTransfer;
 
 use std::io;
@@ -97,6 +94,8 @@ use socket2::SockRef;
 use crate::limits::session_limit::SessionLimit;
 use backend::kicks::DoveadmAccess;
 use config::{ProxyFiles, RestoredServices, ServiceBuilder, SetupError};
+use homing_certificates::certificates::Certificates;
+use homing_certificates::resolver::Resolver;
 use homing_core::Mono;
 use homing_core::user_hash::Template;
 use homing_os::mailbox::Mailbox;
@@ -115,8 +114,6 @@ use probes::ProbeThreads;
 use registry::CommandSender;
 use thread::balance::Balance;
 use thread_link::ThreadLink;
-use tls::certificates::Certificates;
-use tls::resolver::Resolver;
 use upgrade::PredecessorSessions;
 use worker::Worker;
 
@@ -210,7 +207,7 @@ impl MailThreads {
                 .set_name_rules(services.names.clone(), &template);
             proxy.brute_force.attach(&services.penalties);
             relay::FOUND_BY_SWEEP.publish();
-            tls::keys::LOADS.publish();
+            homing_certificates::keys::LOADS.publish();
         }
         let limit = services.as_ref().map(|it| it.limit);
         let (mailboxes, threads) = start_workers(&link, limit, user_table, spawn)?;
@@ -323,14 +320,14 @@ impl MailThreads {
     /// Whether a reload may put `config` in force, as far as the certificates in use decide that.
     ///
     /// # Errors
-    /// As [`tls::check_suites`].
+    /// As [`homing_certificates::check_suites`].
     pub fn check_suites(&self, config: &Config) -> Result<(), SetupError> {
         let Some(resolver) = &self.certificates else {
             return Ok(());
         };
         match resolver.configured.get() {
-            Some(set) => tls::check_suites(config, &set.read()),
-            None => tls::check_suites(config, &resolver.self_signed),
+            Some(set) => homing_certificates::check_suites(config, &set.read()),
+            None => homing_certificates::check_suites(config, &resolver.self_signed),
         }
     }
 

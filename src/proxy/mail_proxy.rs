@@ -28,9 +28,9 @@ use crate::metrics::counts::Counts;
 use crate::metrics::routed_counts::RoutedCounts;
 use crate::metrics::waiting_logins::WaitingLoginCounts;
 use crate::registry::Registry;
-use crate::tls::status::TlsStatus;
 use crate::trace::Traces;
 use crate::traffic::Traffic;
+use homing_certificates::status::TlsStatus;
 
 /// The mail proxy as the rest of the process sees it. It exists, and is empty, where no mail is served.
 ///

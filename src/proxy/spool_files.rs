@@ -7,9 +7,9 @@
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, Write as _};
-use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -17,6 +17,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use crossbeam::channel::{Receiver, Sender, bounded, unbounded};
 use homing_mail::routed::{RoutedProtocol, SpoolError, UpstreamId};
+use homing_os::files::unnamed_file;
 use homing_os::sandbox::{self, Files};
 use homing_settings::Config;
 
@@ -222,23 +223,4 @@ fn append(file: Entry<'_, u64, File>, directory: &Path, pieces: &[Vec<u8>]) -> i
     };
     pieces.iter().try_for_each(|piece| file.write_all(piece))?;
     Ok(pieces.iter().map(Vec::len).sum())
-}
-
-/// Makes a file that vanishes when it is closed.
-pub(crate) fn unnamed_file(directory: &Path) -> io::Result<File> {
-    let mut options = OpenOptions::new();
-    options.read(true).write(true).mode(0o600);
-    match options
-        .clone()
-        .custom_flags(libc::O_TMPFILE | libc::O_EXCL)
-        .open(directory)
-    {
-        // NFS and some overlays have no O_TMPFILE.
-        Err(error) if error.raw_os_error() == Some(libc::EOPNOTSUPP) => {
-            let path = directory.join(format!("homing-{:016x}", homing_os::random::seed()));
-            let file = options.create_new(true).open(&path)?;
-            std::fs::remove_file(path).map(|()| file)
-        }
-        opened => opened,
-    }
 }

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
-use homing_proxy::tls::certificate_pattern::{Found, Pattern, is_absent};
+use homing_certificates::certificate_pattern::{Found, Pattern, is_absent};
 use homing_settings::Certificate;
 
 fn pair(cert: impl AsRef<Path>, key: impl AsRef<Path>) -> Certificate {

@@ -5,10 +5,10 @@ use std::cmp::Reverse;
 use crate::DaemonHandles;
 use homing_api::rows;
 use homing_api::tier::{CertificateRow, LoginTime, ProxyReport, ProxyState};
+use homing_certificates::watch::{CertificateInUse, Impact, Purpose};
 use homing_core::availability::Facts;
 use homing_os::clock;
 use homing_proxy::capacity::LimitUsage;
-use homing_proxy::tls::watch::{CertificateInUse, Impact, Purpose};
 use homing_settings::mail::serves_mail;
 
 /// Failures, and deliveries, that a report has.

@@ -7,12 +7,12 @@ use crate::DaemonHandles;
 use homing_api::verdict::{
     self, AliasesInForce, CertificateUse, FailureKind, TlsCheckFailure, Watched, WatchedCertificate,
 };
+use homing_certificates::certificate_set::CertificateStatus;
+use homing_certificates::status::{CheckedService, FaultKind, TlsFault, TlsStatus};
+use homing_certificates::watch::{CertificateInUse, Impact, Purpose};
 use homing_core::availability::{CertificateDefect, CertificateWarning};
 use homing_core::ring::RingView;
 use homing_core::snapshot::{BackendView, Snapshot};
-use homing_proxy::tls::certificate_set::CertificateStatus;
-use homing_proxy::tls::status::{CheckedService, FaultKind, TlsFault, TlsStatus};
-use homing_proxy::tls::watch::{CertificateInUse, Impact, Purpose};
 use homing_settings::mail::serves_mail;
 use homing_settings::mail_auth::{AuthServerAddress, MailAuth};
 use homing_settings::{Config, ConfiguredBackend};

@@ -9,10 +9,10 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::TLS13;
 
 use homing_api::http::tokens::Tokens;
+use homing_certificates::watch::{CertificateInUse, Purpose};
 use homing_cluster::ring_tls::Unusable;
 use homing_cluster::ring_tls::certificates::certified_key;
 use homing_os::container::is_mounted_secret;
-use homing_proxy::tls::watch::{CertificateInUse, Purpose};
 use homing_settings::Config;
 use homing_tls::expiry::ChainExpiry;
 use homing_tls::key_exchange::ServerConfigs;

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use homing_certificates::watch::{CertificateInUse, CertificateWatch, Impact, Purpose, Reporter};
 use homing_core::health::Probe;
 use homing_core::snapshot::Snapshot;
-use homing_proxy::tls::watch::{CertificateInUse, CertificateWatch, Impact, Purpose, Reporter};
 use homing_settings::HealthCheck;
 use homing_tls::inspection::Inspection;
 use homing_wire::identity::BackendId;

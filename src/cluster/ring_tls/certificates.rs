@@ -24,8 +24,8 @@ use rustls::{
 use super::fault::{certificate_fault, name_fault, secret_fault};
 use super::secret;
 use super::subject::Subject;
+use homing_certificates::watch::{CertificateInUse, Purpose};
 use homing_core::Wall;
-use homing_proxy::tls::watch::{CertificateInUse, Purpose};
 use homing_settings::RingTls;
 use homing_tls::chain::{CertificateFacts, Chain, ChainError};
 use homing_tls::expiry::ChainExpiry;

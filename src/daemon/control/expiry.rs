@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use super::Shared;
 use crate::tasks::sleep;
+use homing_certificates::watch::{CertificateInUse, Impact, Purpose, Reporter};
 use homing_cluster::ring_tls::Certificates;
 use homing_core::{Mono, Wall};
 use homing_os::clock;
-use homing_proxy::tls::watch::{CertificateInUse, Impact, Purpose, Reporter};
 use homing_tls::certificate_date;
 
 /// How often the dates are compared with the clock.

@@ -16,10 +16,10 @@ use socket2::Type;
 
 use super::messages::{FILES, Readable, send};
 use super::{is_packet_socket, is_unix_socket};
+use homing_certificates::certificate_files::{self, Content, Mark};
+use homing_certificates::scanner;
 use homing_mail::Secret;
 use homing_os::threads::{self, Cpus};
-use homing_proxy::certificate_files::{self, Content, Mark};
-use homing_proxy::tls::scanner;
 use homing_settings as settings;
 
 /// Most certificates of a pattern that a message with all files holds, as older versions send and expect it.

@@ -8,7 +8,7 @@
 //! has the keeper look which files the settings name by then. A keeper that does not know a word is silent, and none
 //! says anything unasked: either process may be older than the other.
 //!
-//! `scan` or `scan next`, with a stream socket, starts a [`homing_proxy::tls::scanner`] there. Only older main
+//! `scan` or `scan next`, with a stream socket, starts a [`homing_certificates::scanner`] there. Only older main
 //! processes still ask such a keeper for `files`. A keeper that does not know `scan` closes the socket.
 //!
 //! `change`, LF and the listeners as TOML, with a socket, asks for another list. The answer comes at that socket:

@@ -96,7 +96,7 @@ pub enum KeeperEvent {
         /// What, why and the fix, to be logged.
         text: String,
     },
-    /// What is in the files of certificates, for [`homing_proxy::certificate_files::decode`]: see [`Keeper::ask_for_files`].
+    /// What is in the files of certificates, for [`homing_certificates::certificate_files::decode`]: see [`Keeper::ask_for_files`].
     Files(OwnedFd),
     /// Every listener was tried once and has been reported.
     FirstRoundDone,

@@ -12,9 +12,9 @@ use super::{
     Keeper, KeeperError, KeeperEvent, Scope, next_event, read_certificates, round, socket_pair,
 };
 use crate::sockets::BindError;
+use homing_certificates::certificate_files::Content;
+use homing_certificates::scanner::Feed;
 use homing_os::io::wait;
-use homing_proxy::certificate_files::Content;
-use homing_proxy::tls::scanner::Feed;
 use homing_settings::Listener;
 
 /// How long the keeper may take to make the new listeners. It may have to look up the names in `director_servers`.

@@ -16,6 +16,10 @@ use crate::keeper::Scope;
 use crate::preflight::{self, Exit, Refused};
 use crate::sockets::bind_obstacle;
 use homing_admin::http_io::HttpCredentials;
+use homing_certificates::certificate_check::{self, Depth};
+use homing_certificates::certificate_files::CertificateFileError;
+use homing_certificates::certificate_set::CertificateSet;
+use homing_certificates::watch::CertificateInUse;
 use homing_cluster::health::target::Target;
 use homing_cluster::state;
 use homing_cluster::user_map::MapFile;
@@ -24,10 +28,6 @@ use homing_os::clock;
 use homing_os::privileges::{self, Account, PrivilegeError};
 use homing_os::store::Store;
 use homing_proxy as proxy;
-use homing_proxy::certificate_files::CertificateFileError;
-use homing_proxy::tls::certificate_check::{self, Depth};
-use homing_proxy::tls::certificate_set::CertificateSet;
-use homing_proxy::tls::watch::CertificateInUse;
 use homing_settings::mail::{asks_dovecot, serves_mail, serves_only_mail};
 use homing_settings::{Config, FlushUri, Listener};
 
@@ -159,7 +159,7 @@ fn certificate_faults(settings: &Config, set: &CertificateSet) -> Vec<Fault> {
             false => Fault::ending(Refused::config(sentence)),
         }
     };
-    let unfit = proxy::tls::check_suites(settings, set).err();
+    let unfit = homing_certificates::check_suites(settings, set).err();
     let unfit = unfit.map(|error| Fault::ending(Refused::config(error.to_string())));
     set.errors().map(fault).chain(unfit).collect()
 }

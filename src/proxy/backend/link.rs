@@ -19,7 +19,7 @@ use homing_tls::inspection::Inspector;
 use homing_tls::trust::certificates;
 
 use super::tls_choice::tls_mode;
-use crate::tls::watch::{CertificateInUse, Purpose};
+use homing_certificates::watch::{CertificateInUse, Purpose};
 use homing_dial::backend::{
     DialPlan, Dialer, ProxyHeader, SourceAddresses, TlsPlan, UpstreamTls, tls_client,
 };

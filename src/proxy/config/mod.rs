@@ -36,11 +36,10 @@ use crate::backend::secured::Secured;
 use crate::limits::session_limit::{SessionLimit, mail_sessions};
 use crate::origin::is_in;
 use crate::spool_files::check_spool_dir;
-use crate::tls;
-use crate::tls::client_authorities::{ClientAuthorities, CrlStatus};
-use crate::tls::own_certificate::{Pem, own_certificate};
-use crate::tls::resolver::Resolver;
-use crate::tls::tickets::{self, TicketKeys};
+use homing_certificates::client_authorities::{ClientAuthorities, CrlStatus};
+use homing_certificates::own_certificate::{Pem, own_certificate};
+use homing_certificates::resolver::Resolver;
+use homing_certificates::tickets::{self, TicketKeys};
 use homing_os::clock;
 use homing_os::io::UnixAddress;
 pub use homing_settings::files::{SetupError, names};
@@ -356,7 +355,7 @@ impl ServiceBuilder {
         let limit = mail_sessions(settings);
         let secrets = tickets::read_secrets(settings)?;
         let tickets = Arc::new(TicketKeys::new(secrets, restored.ticket_secrets));
-        let server = tls::server(&certificates, &tickets, &settings.tls_policy());
+        let server = homing_certificates::server(&certificates, &tickets, &settings.tls_policy());
         let penalties = SharedPenalties::new(shared.clone(), limit.most);
         let mut services = ServiceBuilder {
             config: Arc::clone(settings),
@@ -393,7 +392,7 @@ impl ServiceBuilder {
         let policy = config.tls_policy();
         // A new one forgets the sessions of clients without tickets.
         if policy != self.config.tls_policy() {
-            self.server = tls::server(&self.certificates, &self.tickets, &policy);
+            self.server = homing_certificates::server(&self.certificates, &self.tickets, &policy);
         }
         self.config = config;
         self.link = files.link;

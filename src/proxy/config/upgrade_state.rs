@@ -14,8 +14,8 @@ use homing_wire::upgrade_state::{
 use super::{Common, ServiceBuilder};
 use crate::auth::penalties::{RestoredPenalties, SharedPenalties};
 use crate::backend::pool::Group;
-use crate::tls::own_certificate::Pem;
-use crate::tls::tickets::TicketKeys;
+use homing_certificates::own_certificate::Pem;
+use homing_certificates::tickets::TicketKeys;
 
 /// What a [`ServiceBuilder`] begins with after an upgrade.
 #[derive(Default)]

@@ -14,9 +14,9 @@ use super::handshake::{Handshake, HandshakeFailure, choose_records};
 use super::state::{Login, LoginEnd};
 use crate::sockets::buffers::Side;
 use crate::thread::context::SessionContext;
-use crate::tls::for_hello;
-use crate::tls::keys::{KeyRequest, StoredKey, take_missing};
 use crate::token::Token;
+use homing_certificates::for_hello;
+use homing_certificates::keys::{KeyRequest, StoredKey, take_missing};
 
 impl Login {
     /// Keeps the bytes that have come for the handshake with `side`, and queues the connection for the CPU.

@@ -10,7 +10,7 @@ use homing_tls::{Stream, TlsError, TlsErrorKind, TlsPeer};
 use homing_wire::tls::ClientCertificate;
 use homing_wire::wiping::append;
 
-use crate::tls::keys::KeyRequest;
+use homing_certificates::keys::KeyRequest;
 
 /// Why TLS with a client has not come about. The message is for the log.
 #[derive(Debug, thiserror::Error)]

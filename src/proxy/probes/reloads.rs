@@ -13,7 +13,7 @@ use homing_settings::files::SetupError;
 
 use crate::listen::listeners::Listeners;
 use crate::mail_proxy::MailProxy;
-use crate::tls::client_authorities::{ClientAuthorities, CrlStatus};
+use homing_certificates::client_authorities::{ClientAuthorities, CrlStatus};
 
 /// How often the files are checked for changes.
 const SCAN_INTERVAL: Duration = Duration::from_secs(2);

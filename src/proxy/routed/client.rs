@@ -32,8 +32,8 @@ use crate::origin::{self, origin};
 use crate::registry::ListPosition;
 use crate::sockets::lingering::{Lingering, untaken};
 use crate::timers::{Timer, since};
-use crate::tls::keys::{KeyRequest, take_missing};
 use crate::token::Token;
+use homing_certificates::keys::{KeyRequest, take_missing};
 
 /// While this many bytes wait for a peer, nothing more is read for it.
 pub(super) const MAX_WAITING: usize = 48 * 1024;
@@ -273,7 +273,10 @@ impl Client {
         let Some(mut pending) = hello.take() else {
             return;
         };
-        match ServerConnection::new(crate::tls::for_hello(&self.service.server, &pending.bytes)) {
+        match ServerConnection::new(homing_certificates::for_hello(
+            &self.service.server,
+            &pending.bytes,
+        )) {
             Ok(tls) => stream.begin_tls(Tls::new(tls), env.io),
             Err(error) => return self.opened(Err(TlsError::Setup(error.into())), env),
         }

@@ -75,6 +75,7 @@ const MOVED: &[(&str, &str)] = &[
     ),
     ("proxy::routed::spool_files", "proxy::spool_files"),
     ("proxy::tls::client_authorities", "proxy::probes::reloads"),
+    ("proxy::tls", "certificates"),
     ("relay::takeover", "dovecot::upgrade"),
     ("relay", "dovecot"),
 ];
@@ -221,6 +222,10 @@ mod tests {
             (
                 "homing_director::sessions::flush=debug,homing::net=off",
                 "homing_os=off,homing_dovecot::sessions::flush=debug",
+            ),
+            (
+                "homing_proxy::tls::scanner=debug",
+                "homing_certificates::scanner=debug",
             ),
             ("homing=loud", "homing=loud"),
         ] {

@@ -25,8 +25,8 @@ use crate::backend::secured::{Secured, ServerRole};
 use crate::backend::tls_choice::{starttls_without_password, with_starttls};
 use crate::listen::listeners::Listeners;
 use crate::probes::targets::Targets;
-use crate::tls::status::CheckedService;
-use crate::tls::watch::{CertificateInUse, Impact, Purpose};
+use homing_certificates::status::CheckedService;
+use homing_certificates::watch::{CertificateInUse, Impact, Purpose};
 
 /// One check of one service.
 pub(super) struct TlsCheck {

@@ -34,10 +34,10 @@ use homing_wire::identity::BackendService;
 use super::targets::Targets;
 use crate::listen::listeners::Listeners;
 use crate::mail_proxy::MailProxy;
-use crate::tls::status::{CheckedService, FaultKind, TlsFault};
-use crate::tls::watch::Reporter;
 use auth_socket::AuthSocket;
 use check::{Planner, TlsCheck};
+use homing_certificates::status::{CheckedService, FaultKind, TlsFault};
+use homing_certificates::watch::Reporter;
 use record::Record;
 use schedule::{Schedule, Served, just_served};
 

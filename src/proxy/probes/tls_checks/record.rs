@@ -5,8 +5,8 @@ use std::mem::{Discriminant, discriminant};
 use homing_core::{Mono, Wall};
 
 use super::Service;
-use crate::tls::status::{FaultKind, TlsFault};
-use crate::tls::watch::{CertificateInUse, Impact};
+use homing_certificates::status::{FaultKind, TlsFault};
+use homing_certificates::watch::{CertificateInUse, Impact};
 
 /// A server that was not reached gets this time to finish a restart.
 const RESTART: u64 = 4 * Mono::SECOND;

@@ -9,7 +9,7 @@ use homing_wire::outcomes::{OutcomeRow, UserOutcome};
 
 use super::Service;
 use super::record::Record;
-use crate::tls::status::CheckedService;
+use homing_certificates::status::CheckedService;
 
 /// Each server has one turn in this time.
 pub(super) const ROUND: u64 = 10 * Mono::SECOND;

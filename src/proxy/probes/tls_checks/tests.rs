@@ -5,7 +5,7 @@ use homing_wire::identity::BackendId;
 
 use super::record::Outcome;
 use super::*;
-use crate::tls::watch::{CertificateInUse, Purpose};
+use homing_certificates::watch::{CertificateInUse, Purpose};
 
 const IMAP: CheckedService = CheckedService::Logins(Protocol::Imap);
 

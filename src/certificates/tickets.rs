@@ -56,7 +56,7 @@ enum SecretsError {
 ///
 /// # Errors
 /// The file cannot be read, or has no usable secret.
-pub(crate) fn read_secrets(config: &Config) -> Result<Vec<Secret>, SetupError> {
+pub fn read_secrets(config: &Config) -> Result<Vec<Secret>, SetupError> {
     let file = config.ssl_ticket_secret_file.as_deref();
     let Some(file) = file.filter(|_| serves_mail(config)) else {
         return Ok(Vec::new());
@@ -114,7 +114,7 @@ impl Secrets {
 
 /// Seals and opens the tickets of all mail threads. Only the first ticket of a period takes a lock.
 #[derive(Default)]
-pub(crate) struct TicketKeys {
+pub struct TicketKeys {
     secrets: ArcSwap<Secrets>,
     changing: Mutex<()>,
 }
@@ -159,7 +159,7 @@ fn key(secret: &[u8], period: u64) -> Option<LessSafeKey> {
 
 impl TicketKeys {
     /// `shared`: from [`read_secrets`]. `random`: the secrets of the process before this one, by period.
-    pub(crate) fn new(shared: Vec<Secret>, random: BTreeMap<u64, Secret>) -> TicketKeys {
+    pub fn new(shared: Vec<Secret>, random: BTreeMap<u64, Secret>) -> TicketKeys {
         TicketKeys {
             secrets: ArcSwap::from_pointee(Secrets {
                 shared,
@@ -181,12 +181,12 @@ impl TicketKeys {
     }
 
     /// Follows a reload.
-    pub(crate) fn set_shared(&self, shared: Vec<Secret>) {
+    pub fn set_shared(&self, shared: Vec<Secret>) {
         self.change(|it| (it.shared, it.sealing) = (shared, None));
     }
 
     /// Wipes the random secrets whose tickets have expired. To be called regularly, also while no client comes.
-    pub(crate) fn expire(&self) {
+    pub fn expire(&self) {
         self.expire_at(current_period());
     }
 

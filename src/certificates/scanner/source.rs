@@ -22,9 +22,9 @@ use nix::sys::inotify::{Inotify, WatchDescriptor};
 use super::feed::{FeedWriter, Stamp};
 use super::large_folders;
 use super::notifier::Notifier;
-use crate::tls::certificate_files::{Content, FEW, MAX_FOUND, PatternFault, are_few};
-use crate::tls::certificate_pattern::{Found, Pattern, is_absent, strip_root};
-use crate::tls::pace::Pace;
+use crate::certificate_files::{Content, FEW, MAX_FOUND, PatternFault, are_few};
+use crate::certificate_pattern::{Found, Pattern, is_absent, strip_root};
+use crate::pace::Pace;
 
 const SEARCH_INTERVAL: u64 = 3600 * Mono::SECOND;
 /// The pause that each polled file adds: about 500 times what its `stat` takes.
@@ -421,7 +421,7 @@ mod tests {
     use std::os::unix::net::UnixStream;
 
     use super::*;
-    use crate::tls::scanner::{Change, Feed};
+    use crate::scanner::{Change, Feed};
 
     /// Scans once, and returns the contents of each pair that is sent, or "gone".
     fn changes(source: &mut Source, rejected: &[Stamp], minute: u64) -> Vec<String> {

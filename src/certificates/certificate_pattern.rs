@@ -89,7 +89,7 @@ pub fn is_absent(path: &Path) -> bool {
 }
 
 /// As [`Path::strip_prefix`], but quick for a path that was made by appending names to `root`.
-pub(super) fn strip_root<'p>(path: &'p Path, root: &Path) -> Option<&'p Path> {
+pub(crate) fn strip_root<'p>(path: &'p Path, root: &Path) -> Option<&'p Path> {
     match path
         .as_os_str()
         .as_bytes()

@@ -1,4 +1,4 @@
-//! TLS towards clients, by the policy of the settings.
+//! The certificates for mail clients, and the TLS configuration that serves them.
 //!
 //! | module | what it does |
 //! |---|---|
@@ -23,15 +23,15 @@ pub mod certificate_files;
 pub mod certificate_pattern;
 pub mod certificate_set;
 pub mod certificates;
-pub(crate) mod client_authorities;
+pub mod client_authorities;
 mod default_certificate;
-pub(crate) mod keys;
-pub(crate) mod own_certificate;
+pub mod keys;
+pub mod own_certificate;
 mod pace;
-pub(crate) mod resolver;
+pub mod resolver;
 pub mod scanner;
 pub mod status;
-pub(crate) mod tickets;
+pub mod tickets;
 pub mod watch;
 
 use std::sync::Arc;
@@ -42,16 +42,16 @@ use homing_tls::key_exchange::{ServerConfigs, allowed_by};
 use homing_wire::tls::TlsPolicy;
 use rustls::{ServerConfig, SignatureAlgorithm};
 
-use crate::tls::certificate_set::CertificateSet;
-use crate::tls::resolver::Resolver;
-use crate::tls::tickets::{TicketKeys, Ticketer};
+use crate::certificate_set::CertificateSet;
+use crate::resolver::Resolver;
+use crate::tickets::{TicketKeys, Ticketer};
 use homing_settings::files::SetupError;
 
 /// Why a provider can be used.
-pub(super) const POLICY_IS_VALID: &str = "the settings leave a suite and a group";
+const POLICY_IS_VALID: &str = "the settings leave a suite and a group";
 
 /// TLS for clients. A resumed session needs no signature, and in TLS 1.2 no key exchange either.
-pub(super) fn server(
+pub fn server(
     certificates: &Arc<Resolver>,
     tickets: &Arc<TicketKeys>,
     policy: &TlsPolicy,
@@ -73,7 +73,7 @@ pub(super) fn server(
 ///
 /// wolfSSL gets no ticket in TLS 1.3. Common builds of it close the connection if a ticket's nonce has more than 8
 /// bytes, and rustls always sends 32.
-pub(super) fn for_hello(configs: &ServerConfigs, hello: &[u8]) -> Arc<ServerConfig> {
+pub fn for_hello(configs: &ServerConfigs, hello: &[u8]) -> Arc<ServerConfig> {
     let mut config = configs.for_groups(groups(hello).into_iter());
     if is_of_wolfssl(hello) {
         Arc::make_mut(&mut config).send_tls13_tickets = 0;

@@ -31,12 +31,13 @@ use rustls::sign::CertifiedKey;
 use self::cache::Cache;
 use self::queue::FairQueue;
 use self::spool::{Record, Spool};
-use crate::tls::scanner::Stamp;
+use crate::scanner::Stamp;
 
 /// Most threads that load keys. They get half of the CPUs, so that sessions keep the rest.
 const MAX_THREADS: usize = 8;
 
-pub(crate) static LOADS: Counter = Counter::new(
+/// Counts the keys that handshakes have waited for.
+pub static LOADS: Counter = Counter::new(
     "homing_mail_key_loads",
     "Keys of certificates for mail clients that were loaded while a handshake waited.",
 );
@@ -93,7 +94,7 @@ pub(crate) enum LoadError {
 }
 
 /// The key for lack of which this thread's last ClientHello has failed, if that was the cause.
-pub(crate) fn take_missing() -> Option<Arc<StoredKey>> {
+pub fn take_missing() -> Option<Arc<StoredKey>> {
     MISSING.take()
 }
 
@@ -106,7 +107,7 @@ fn network(client: IpAddr) -> IpAddr {
 }
 
 /// A key in the spool.
-pub(crate) struct StoredKey {
+pub struct StoredKey {
     store: Arc<KeyStore>,
     record: Record,
     stamp: Stamp,
@@ -163,7 +164,7 @@ impl std::fmt::Debug for StoredKey {
 }
 
 /// A handshake's wait for its key. Keeps the key loaded, and withdraws from the queue when dropped.
-pub(crate) struct KeyRequest {
+pub struct KeyRequest {
     key: Arc<StoredKey>,
     wake: Wake,
     result: OnceLock<Option<Arc<CertifiedKey>>>,

@@ -7,9 +7,9 @@ use homing_settings::Certificate;
 use homing_tls::skim::{Outline, Skimmer};
 use parking_lot::Mutex;
 
-use crate::tls::certificate_files::{are_few, read};
-use crate::tls::certificate_set::{CertificateSet, ChainJudge, Place, Survey};
-use crate::tls::keys::Key;
+use crate::certificate_files::{are_few, read};
+use crate::certificate_set::{CertificateSet, ChainJudge, Place, Survey};
+use crate::keys::Key;
 
 /// How much of each pair of files is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

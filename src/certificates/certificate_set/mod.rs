@@ -30,7 +30,7 @@ use self::name_index::NameIndex;
 pub(crate) use self::place::Place;
 pub use self::status::CertificateStatus;
 pub(crate) use self::survey::Survey;
-use crate::tls::certificate_files::CertificateFileError;
+use crate::certificate_files::CertificateFileError;
 
 /// Most certificates of one name that a handshake considers. Each customer may have a copy of one wildcard.
 const MAX_CANDIDATES: usize = 256;

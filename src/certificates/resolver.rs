@@ -8,11 +8,11 @@ use parking_lot::RwLock;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
-use crate::tls::certificate_set::CertificateSet;
+use crate::certificate_set::CertificateSet;
 
 /// The certificates that clients are shown.
 #[derive(Debug)]
-pub(crate) struct Resolver {
+pub struct Resolver {
     /// Serves if no configured file is usable.
     pub self_signed: CertificateSet,
     /// Set before the first client comes. The writer locks it for one file at a time.

@@ -11,17 +11,17 @@ use homing_tls::pem;
 use rustls::pki_types::ServerName;
 use zeroize::Zeroizing;
 
-use crate::tls::certificate_set::{CertificateSet, ChainJudge, Place, Survey};
+use crate::certificate_set::{CertificateSet, ChainJudge, Place, Survey};
 use homing_os::store::StoredFile;
 
 /// A certificate and its key.
-pub(crate) type Pem = Zeroizing<String>;
+pub type Pem = Zeroizing<String>;
 
 /// One for `name`, and its PEM: that of `file`, else the `restored` one, else a new one. It is left in `file`.
 ///
 /// # Errors
 /// Out of random numbers.
-pub(crate) fn own_certificate(
+pub fn own_certificate(
     name: &str,
     file: Option<&StoredFile>,
     restored: Option<Pem>,
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn the_certificate_of_a_release_stays_in_use() {
-        let released = include_str!("../../../tests/golden/state/state.pem");
+        let released = include_str!("../../tests/golden/state/state.pem");
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("state.pem");
         fs::write(&file, released).unwrap();

@@ -20,7 +20,7 @@ use nix::poll::{PollFlags, PollTimeout};
 use serde::{Deserialize, Serialize};
 use socket2::SockRef;
 
-use crate::tls::certificate_files::{Content, MAX_FOUND, Unreadable};
+use crate::certificate_files::{Content, MAX_FOUND, Unreadable};
 
 /// How long the scanner may be silent in the middle of a round. Only a file system that hangs takes so long.
 const SILENCE_LIMIT: Duration = Duration::from_secs(50);
@@ -345,7 +345,7 @@ fn frames_stay_as_running_keepers_send_them() {
 
 #[test]
 fn the_first_format_is_read_wherever_the_stream_is_cut() {
-    let stream = include_bytes!("../../../../tests/golden/takeover/scan-1");
+    let stream = include_bytes!("../../../tests/golden/takeover/scan-1");
     for cut in 0..stream.len() {
         let mut socket = stream[..cut].chain(&stream[cut..]);
         let mut frames = Frames::default();

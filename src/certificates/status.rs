@@ -30,7 +30,7 @@ pub enum CheckedService {
 
 impl CheckedService {
     /// Whether the server is a backend of the ring, and so has health checks.
-    pub(crate) fn is_of_backend(self) -> bool {
+    pub fn is_of_backend(self) -> bool {
         !matches!(self, CheckedService::Relay(_) | CheckedService::AuthServer)
     }
 
@@ -73,7 +73,7 @@ pub struct TlsFault {
 
 impl TlsFault {
     /// Names the check in messages.
-    pub(crate) fn check(&self) -> String {
+    pub fn check(&self) -> String {
         let subject = if self.kind == FaultKind::Tls {
             "TLS"
         } else {
@@ -124,7 +124,8 @@ pub struct TlsStatus {
 }
 
 impl TlsStatus {
-    pub(crate) fn write_metrics(&self, out: &mut Exposition) {
+    /// Adds the metrics of certificates, CRLs and TLS checks to a scrape.
+    pub fn write_metrics(&self, out: &mut Exposition) {
         let certificates = self.certificates.load();
         let help = "Certificates for mail clients that are in use.";
         out.gauge("homing_mail_certificates", help, certificates.count);

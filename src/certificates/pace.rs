@@ -12,7 +12,7 @@ const TURN: u64 = Mono::SECOND / 2000;
 const MAX_DELAY: u64 = 10 * Mono::SECOND;
 
 /// Divides one long job into short turns.
-pub(super) struct Pace {
+pub(crate) struct Pace {
     turn_began: Mono,
     delay: u64,
 }

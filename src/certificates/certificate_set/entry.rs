@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use super::{Place, ServerCertificate};
-use crate::tls::certificate_files::CertificateFileError;
+use crate::certificate_files::CertificateFileError;
 
 /// Compares as its [`Place`] does, so that a set of entries needs no memory for keys.
 #[derive(Clone, Debug)]

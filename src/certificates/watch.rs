@@ -211,7 +211,7 @@ impl CertificateWatch {
         reported
     }
 
-    pub(super) fn write_metrics(&self, out: &mut Exposition) {
+    pub(crate) fn write_metrics(&self, out: &mut Exposition) {
         let all = self.list();
         let mut write = |name, help, time: fn(&Expiry) -> Wall| {
             out.family(name, Kind::Gauge, help);

@@ -5,13 +5,13 @@ use std::path::Path;
 
 use homing_os::store::StoredFile;
 
-use crate::tls::certificate_set::{CertificateSet, Place};
+use crate::certificate_set::{CertificateSet, Place};
 
 /// Most earlier defaults that are remembered.
 const MAX_DEFAULTS: usize = 16;
 
 /// The files of the first pattern that have been the default, the oldest first.
-pub(super) struct Defaults {
+pub(crate) struct Defaults {
     places: Vec<Place>,
     /// Where the names are kept for the next process.
     file: Option<StoredFile>,

@@ -15,7 +15,7 @@ use homing_mail::Secret;
 use nix::sys::statvfs::fstatvfs;
 use parking_lot::Mutex;
 
-use crate::spool_files::unnamed_file;
+use homing_os::files::unnamed_file;
 
 /// Records take multiples of this, so that a renewal fits the gap that an earlier one has left.
 const BLOCK: u32 = 256;

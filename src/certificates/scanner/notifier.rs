@@ -11,7 +11,7 @@ use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify, WatchDescriptor};
 use nix::sys::statfs::statfs;
 
 use super::watches::Watches;
-use crate::tls::pace::Pace;
+use crate::pace::Pace;
 
 /// The smallest default of `fs.inotify.max_user_watches`.
 const USUAL_LIMIT: usize = 8192;

@@ -9,7 +9,7 @@ use std::path::Path;
 use homing_mail::Secret;
 use serde::{Deserialize, Serialize};
 
-use crate::tls::certificate_pattern::{Found, Pattern, is_absent};
+use crate::certificate_pattern::{Found, Pattern, is_absent};
 pub use homing_os::files::Mark;
 use homing_os::files::mark;
 use homing_settings::Certificate;
@@ -20,13 +20,13 @@ use homing_tls::trust::{self, TrustFileError};
 use homing_wire::wiping::wipe_all;
 
 /// Most certificates that a pattern may find. The new process of an upgrade must load them within a minute.
-pub(super) const MAX_FOUND: usize = 250_000;
+pub(crate) const MAX_FOUND: usize = 250_000;
 /// Up to this number of certificates, all keys are loaded, all files polled, and the log names each.
-pub(super) const FEW: usize = 256;
+pub(crate) const FEW: usize = 256;
 
 /// What is wrong with a pattern as a whole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum PatternFault {
+pub(crate) enum PatternFault {
     #[error("there is no such file")]
     NoMatch,
     #[error(
@@ -68,7 +68,7 @@ pub struct Unreadable {
 
 impl Unreadable {
     /// Restores what a message of the keeper lacks.
-    pub(super) fn received_for(mut self, pair: &Certificate) -> Unreadable {
+    pub(crate) fn received_for(mut self, pair: &Certificate) -> Unreadable {
         self.is_of_key = self
             .sentence
             .starts_with(&format!("{}: ", pair.key.display()));
@@ -77,12 +77,12 @@ impl Unreadable {
 }
 
 impl Content {
-    pub(super) fn read(pair: Certificate, found: bool) -> Content {
+    pub(crate) fn read(pair: Certificate, found: bool) -> Content {
         Content::read_with_metadata(pair, found).0
     }
 
     /// Also returns the metadata of the certificate's file and of the key's, from before they were read.
-    pub(super) fn read_with_metadata(
+    pub(crate) fn read_with_metadata(
         pair: Certificate,
         found: bool,
     ) -> (Content, [Option<Metadata>; 2]) {
@@ -92,7 +92,7 @@ impl Content {
     }
 
     /// Stands for a pattern that cannot be used, which ends a start as an unreadable file does.
-    pub(super) fn of_fault(pattern: &Certificate, fault: PatternFault) -> Content {
+    pub(crate) fn of_fault(pattern: &Certificate, fault: PatternFault) -> Content {
         Content {
             pair: pattern.clone(),
             found: false,
@@ -166,7 +166,7 @@ pub struct CertificateFileError {
 
 impl CertificateFileError {
     /// For the certificate in `file`, whose key was to be loaded at its first use.
-    pub(super) fn of_stored_key(file: &Path, why: impl Display) -> CertificateFileError {
+    pub(crate) fn of_stored_key(file: &Path, why: impl Display) -> CertificateFileError {
         CertificateFileError {
             sentence: format!("{}: {why}", file.display()),
             is_of_key: true,

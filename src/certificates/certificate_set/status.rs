@@ -10,8 +10,8 @@ use homing_tls::expiry::{Expiry, MAX_NAMES};
 
 use super::survey::MAX_LISTED;
 use super::{CertificateSet, Entry, ServerCertificate, best, best_of_name, date};
-use crate::tls::certificate_files::FEW;
-use crate::tls::watch::{CertificateInUse, Impact, Purpose};
+use crate::certificate_files::FEW;
+use crate::watch::{CertificateInUse, Impact, Purpose};
 
 /// Most warnings in the status, beside those about the site's own certificates. `homing check` names all.
 const MAX_WARNINGS: usize = 256;

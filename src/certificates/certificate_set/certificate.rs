@@ -13,7 +13,7 @@ use homing_tls::skim::{KeyKind, Outline};
 use homing_tls::trust;
 
 use super::{Place, date};
-use crate::tls::keys::Key;
+use crate::keys::Key;
 
 /// 9999-12-31: certificates without an end have this one.
 const NEVER: Wall = Wall(253_402_300_799);

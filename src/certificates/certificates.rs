@@ -13,17 +13,17 @@ use homing_settings::{Certificate, Config};
 use homing_tls::skim::{Outline, Skimmer};
 use parking_lot::RwLock;
 
-use crate::tls::certificate_files::{CertificateFileError, Content, FEW};
-use crate::tls::certificate_pattern::Pattern;
-use crate::tls::certificate_set::{
+use crate::certificate_files::{CertificateFileError, Content, FEW};
+use crate::certificate_pattern::Pattern;
+use crate::certificate_set::{
     CertificateSet, CertificateStatus, ChainJudge, Place, ServerCertificate, Survey, date,
 };
-use crate::tls::default_certificate::Defaults;
-use crate::tls::keys::{Key, KeyStore};
-use crate::tls::pace::Pace;
-use crate::tls::scanner::{Change, Feed, Stamp};
-use crate::tls::status::TlsStatus;
-use crate::tls::watch::Reporter;
+use crate::default_certificate::Defaults;
+use crate::keys::{Key, KeyStore};
+use crate::pace::Pace;
+use crate::scanner::{Change, Feed, Stamp};
+use crate::status::TlsStatus;
+use crate::watch::Reporter;
 
 /// Names of a certificate in its log line.
 const LOGGED_NAMES: usize = 5;

@@ -21,10 +21,10 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
 use rustls::server::NoServerSessionStorage;
 
-use crate::tls::POLICY_IS_VALID;
-use crate::tls::certificate_set::date;
-use crate::tls::resolver::Resolver;
-use crate::tls::watch::{CertificateInUse, Purpose};
+use crate::POLICY_IS_VALID;
+use crate::certificate_set::date;
+use crate::resolver::Resolver;
+use crate::watch::{CertificateInUse, Purpose};
 use homing_os::files::{Mark, mark};
 use homing_settings::files::SetupError;
 
@@ -41,7 +41,7 @@ type CrlDer = CertificateRevocationListDer<'static>;
 
 /// What the files held when they were read.
 #[derive(Debug)]
-pub(crate) struct ClientAuthorities {
+pub struct ClientAuthorities {
     trust: Arc<ClientTrust>,
     /// The marks of the files, before they were read.
     marks: Vec<Mark>,
@@ -60,7 +60,8 @@ pub struct CrlStatus {
 }
 
 impl CrlStatus {
-    pub(crate) fn of(authorities: Option<&ClientAuthorities>, now: Wall) -> CrlStatus {
+    /// The status at `now`. It is empty without `authorities`.
+    pub fn of(authorities: Option<&ClientAuthorities>, now: Wall) -> CrlStatus {
         let mut status = CrlStatus::default();
         let Some(authorities) = authorities else {
             return status;

@@ -7,9 +7,9 @@ use rcgen::{
 };
 
 use super::*;
-use crate::tls::certificate_files::Content;
-use crate::tls::keys::Key;
-use crate::tls::watch::Impact;
+use crate::certificate_files::Content;
+use crate::keys::Key;
+use crate::watch::Impact;
 use homing_core::availability::CertificateDefect;
 use homing_kit::authority::Pem;
 use homing_settings::Certificate;
