@@ -4,15 +4,15 @@ use std::fmt::Display;
 
 use rustls::pki_types::CertificateDer;
 use rustls::sign::CertifiedKey;
-use x509_cert::certificate::{CertificateInner, Raw};
-use x509_cert::der::oid::AssociatedOid;
-use x509_cert::der::{Decode, Encode};
-use x509_cert::ext::pkix::{
-    AuthorityInfoAccessSyntax, AuthorityKeyIdentifier, SubjectKeyIdentifier,
-};
+use x509_cert::der::Encode as _;
+use x509_cert::der::oid::db::rfc5280;
 
 use crate::key_exchange::all_groups;
 use crate::pem::{self, FormatError};
+use crate::x509::{CertificateFields, name_text};
+
+/// 9999-12-31, in seconds since 1970: certificates without an end have this one.
+pub const NEVER: u64 = 253_402_300_799;
 
 /// Why a certificate file and a key file cannot be used together.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -44,7 +44,7 @@ impl ChainError {
 }
 
 /// What Homing needs to know of a certificate.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct CertificateFacts {
     /// The certificate's distinguished name, as RFC 4514 writes it.
     pub subject: String,
@@ -54,6 +54,8 @@ pub struct CertificateFacts {
     pub not_before: u64,
     /// End of its validity.
     pub not_after: u64,
+    /// The dates are malformed, so the two above are 0 and [`NEVER`]. Operators must be warned.
+    pub has_unreadable_dates: bool,
     /// The certificate says where its issuer is published, as those of public CAs do.
     pub names_issuer_url: bool,
     pub(crate) public_key: Vec<u8>,
@@ -64,32 +66,38 @@ pub struct CertificateFacts {
 impl CertificateFacts {
     /// Reads the facts of a certificate. `None`: it cannot be parsed.
     pub fn of(der: &CertificateDer<'_>) -> Option<CertificateFacts> {
-        let certificate = CertificateInner::<Raw>::from_der(der).ok()?;
-        let fields = certificate.tbs_certificate();
-        let mut extensions = fields.extensions().into_iter().flatten();
-        let own = fields
-            .get_extension::<SubjectKeyIdentifier>()
-            .ok()
-            .flatten();
-        let issuer = fields
-            .get_extension::<AuthorityKeyIdentifier>()
-            .ok()
-            .flatten();
+        let fields = CertificateFields::parse(der).ok()?;
+        CertificateFacts::of_fields(&fields, name_text(&fields.issuer))
+    }
+
+    /// `issuer` is the text of the issuer's name, which a reader of many certificates makes only once.
+    pub(crate) fn of_fields(
+        fields: &CertificateFields<'_>,
+        issuer: String,
+    ) -> Option<CertificateFacts> {
+        let dates = fields.dates().ok();
+        let [not_before, not_after] = dates.unwrap_or([0, NEVER]);
         Some(CertificateFacts {
-            key_id: own.map(|(_, it)| it.0.as_bytes().to_vec()),
-            issuer_key_id: issuer.and_then(|(_, it)| Some(it.key_identifier?.as_bytes().to_vec())),
-            subject: fields.subject().to_string(),
-            issuer: fields.issuer().to_string(),
-            not_before: fields.validity().not_before.to_unix_duration().as_secs(),
-            not_after: fields.validity().not_after.to_unix_duration().as_secs(),
-            names_issuer_url: extensions.any(|it| it.extn_id == AuthorityInfoAccessSyntax::OID),
-            public_key: fields.subject_public_key_info().to_der().ok()?,
+            key_id: fields.extensions.key_id().unwrap_or_default(),
+            issuer_key_id: fields.extensions.issuer_key_id().unwrap_or_default(),
+            subject: name_text(&fields.subject),
+            issuer,
+            not_before,
+            not_after,
+            has_unreadable_dates: dates.is_none(),
+            names_issuer_url: fields.extensions.has(rfc5280::ID_PE_AUTHORITY_INFO_ACCESS),
+            public_key: fields.key.to_der().ok()?,
         })
     }
 
     /// Whether the certificate is a root, or a server's own certificate.
     pub fn is_self_issued(&self) -> bool {
         self.is_issued_by(self)
+    }
+
+    /// The end of the validity, if it can be read.
+    pub(crate) fn known_end(&self) -> Option<u64> {
+        (!self.has_unreadable_dates).then_some(self.not_after)
     }
 
     /// A CA that gets a new key may keep its name.
@@ -151,7 +159,7 @@ fn in_order(
         let candidates = rest.iter().enumerate().rev();
         let candidates = candidates.filter_map(|(at, it)| Some((at, it.0.as_ref()?)));
         let candidates = candidates.filter(|(_, it)| fits(it));
-        let Some((at, _)) = candidates.max_by_key(|(_, it)| it.not_after) else {
+        let Some((at, _)) = candidates.max_by_key(|(_, it)| it.known_end()) else {
             break;
         };
         let (facts, der) = rest.remove(at);

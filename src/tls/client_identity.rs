@@ -8,7 +8,7 @@ use x509_cert::attr::AttributeTypeAndValue;
 use x509_cert::der::{Tag, Tagged as _};
 use x509_cert::name::{Name, RelativeDistinguishedName};
 
-use crate::client_chain::CertificateFields;
+use crate::client_chain::DecodedFields;
 
 /// Fields of a name: the OID, and OpenSSL's short and long name.
 const FIELDS: [(&str, &str, &str); 15] = [
@@ -31,7 +31,7 @@ const FIELDS: [(&str, &str, &str); 15] = [
 
 /// `user_field`: OpenSSL's long name of the subject's field with the user. `None`: the certificate cannot be parsed.
 pub fn client_identity(der: &[u8], user_field: &str) -> Option<ClientIdentity> {
-    let fields = CertificateFields::parse(der).ok()?;
+    let fields = DecodedFields::parse(der).ok()?;
     let is_user =
         |it: &&AttributeTypeAndValue| names(it).is_some_and(|(_, long)| long == user_field);
     let user = fields.subject.iter().find(is_user).and_then(text);

@@ -3,11 +3,9 @@
 use homing_wire::escape::escape_controls;
 use homing_wire::time::Wall;
 use rustls::pki_types::CertificateDer;
-use x509_cert::Certificate;
-use x509_cert::der::Decode as _;
 
 use crate::chain::CertificateFacts;
-use crate::verifier;
+use crate::x509::CertificateFields;
 
 /// The longest warning before an expiry, in seconds: time to find who can issue another certificate.
 const MAX_NOTICE: u64 = 21 * 86_400;
@@ -29,6 +27,8 @@ pub struct Expiry {
     pub names: Vec<String>,
     /// The subject of the intermediate that expires before the certificate itself, if one does.
     pub intermediate: Option<String>,
+    /// The dates of a certificate of the chain are malformed, so it may expire earlier.
+    pub has_unreadable_dates: bool,
 }
 
 /// When the renewal of a certificate becomes overdue: 21 days before its end, or in the last quarter of a shorter life.
@@ -45,6 +45,7 @@ impl Expiry {
             expires: Wall(authority.not_after),
             renew_by: renew_by(authority),
             names: vec![printable(&authority.subject)],
+            has_unreadable_dates: authority.has_unreadable_dates,
             intermediate: None,
         }
     }
@@ -75,6 +76,7 @@ impl ChainExpiry {
             expires: Wall(leaf.not_after),
             renew_by: renew_by(&leaf),
             names: host_names(first).unwrap_or_else(|| vec![printable(&leaf.subject)]),
+            has_unreadable_dates: leaf.has_unreadable_dates,
             intermediate: None,
         };
         let mut last = &leaf;
@@ -90,6 +92,7 @@ impl ChainExpiry {
                 expiry.renew_by = expiry.renew_by.min(renew_by(issuer));
                 expiry.intermediate = Some(printable(&issuer.subject));
             }
+            expiry.has_unreadable_dates |= issuer.has_unreadable_dates;
             last = issuer;
         }
         let is_trusted_itself = leaf.is_self_issued() && authorities.contains(&leaf);
@@ -109,11 +112,11 @@ fn issuer_of<'c>(
     let issuers = candidates
         .iter()
         .filter(|issuer| certificate.is_issued_by(issuer));
-    issuers.max_by_key(|issuer| issuer.not_after)
+    issuers.max_by_key(|issuer| issuer.known_end())
 }
 
 fn host_names(der: &CertificateDer<'_>) -> Option<Vec<String>> {
-    let names = verifier::names(Certificate::from_der(der).ok()?.tbs_certificate()).ok()?;
+    let names = CertificateFields::parse(der).ok()?.server_names().ok()?;
     let first = names.iter().take(MAX_NAMES).map(|name| printable(name));
     (!names.is_empty()).then(|| first.collect())
 }

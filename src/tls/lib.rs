@@ -8,6 +8,7 @@
 //! | [`key_exchange`], `p521`, `key_schedule` | which group and which library a TLS handshake uses; its HKDF |
 //! | [`trust`], `verifier`, `odd_keys` | whose certificates are right |
 //! | [`client_chain`], `client_identity` | whether a client's certificate is valid, and what it says |
+//! | `x509` | the one reader of the fields of certificates and CRLs |
 //! | [`pem`], [`chain`], [`skim`] | certificates and keys in files; a server's chain, with and without its key |
 //! | [`expiry`], [`inspection`] | when a chain expires; the handshake of a check, which finds that out |
 
@@ -29,6 +30,7 @@ mod tls_failure;
 mod tls_session;
 pub mod trust;
 mod verifier;
+mod x509;
 
 pub use client_identity::client_identity;
 pub use records::{ImportError, Plain};

@@ -9,16 +9,11 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use memchr::memmem::find;
 use rustls::pki_types::{CertificateDer, alg_id};
 use rustls::{SignatureAlgorithm, SignatureScheme};
-use x509_cert::der::oid::AssociatedOid;
-use x509_cert::der::{AnyRef, Decode, Tag, Tagged};
-use x509_cert::ext::pkix::{
-    AuthorityInfoAccessSyntax, AuthorityKeyIdentifier, SubjectKeyIdentifier,
-};
-use x509_cert::name::Name;
-use x509_cert::time::Time;
+use x509_cert::der::AnyRef;
 
 use crate::chain::{CertificateFacts, Chain};
 use crate::pem::{content, values};
+use crate::x509::{CertificateFields, name_text};
 
 /// Most intermediates that are remembered. A public CA has a dozen.
 const MAX_INTERMEDIATES: usize = 256;
@@ -94,7 +89,8 @@ impl From<&Chain> for Outline {
                 .key
                 .cert
                 .first()
-                .and_then(host_names)
+                .and_then(|der| CertificateFields::parse(der).ok())
+                .map(|fields| host_names(&fields))
                 .unwrap_or_default(),
             path: chain.path.iter().cloned().map(Arc::new).collect(),
         }
@@ -115,7 +111,8 @@ impl Skimmer {
     pub fn outline(&mut self, cert: &[u8], key: &[u8]) -> Option<Outline> {
         let mut certificates = blocks(cert, b"CERTIFICATE")?.into_iter();
         let der = decode(certificates.next()?)?;
-        let leaf = leaf_facts(&der, &mut self.issuers)?;
+        let fields = CertificateFields::parse(&der).ok()?;
+        let leaf = CertificateFacts::of_fields(&fields, self.issuers.text(&fields.issuer))?;
         let kind = key_kind(&leaf.public_key)?;
         if !contains_public_key(blocks(key, b"PRIVATE KEY")?.first()?, &leaf.public_key) {
             return None;
@@ -132,7 +129,7 @@ impl Skimmer {
         }
         Some(Outline {
             kind,
-            names: host_names(&der)?,
+            names: host_names(&fields),
             path,
         })
     }
@@ -155,45 +152,23 @@ impl Skimmer {
 struct IssuerNames(BTreeMap<Vec<u8>, String>);
 
 impl IssuerNames {
-    fn text(&mut self, der: &[u8]) -> Option<String> {
-        if let Some(known) = self.0.get(der) {
-            return Some(known.clone());
+    fn text(&mut self, name: &AnyRef<'_>) -> String {
+        if let Some(known) = self.0.get(name.value()) {
+            return known.clone();
         }
         if self.0.len() >= MAX_INTERMEDIATES {
             self.0.clear();
         }
-        let text = name_text(der)?;
-        self.0.insert(der.to_vec(), text.clone());
-        Some(text)
+        let text = name_text(name);
+        self.0.insert(name.value().to_vec(), text.clone());
+        text
     }
 }
 
-/// A distinguished name as [`Name`] displays it. That searches all known OIDs, which a lone host name does not need.
-fn name_text(der: &[u8]) -> Option<String> {
-    match lone_host_name(der) {
-        Some(host) => Some(["CN=", host].concat()),
-        None => Some(Name::from_der(der).ok()?.to_string()),
-    }
-}
-
-fn lone_host_name(der: &[u8]) -> Option<&str> {
-    /// The OID 2.5.4.3 in DER.
-    const COMMON_NAME: &[u8] = b"\x06\x03\x55\x04\x03";
-    let set = value_of(value_of(der, Tag::Sequence)?, Tag::Set)?;
-    let value = value_of(set, Tag::Sequence)?.strip_prefix(COMMON_NAME)?;
-    let host =
-        value_of(value, Tag::Utf8String).or_else(|| value_of(value, Tag::PrintableString))?;
-    let is_plain = host
-        .iter()
-        .all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(byte));
-    str::from_utf8(host).ok().filter(|_| is_plain)
-}
-
-fn host_names(der: &CertificateDer<'_>) -> Option<String> {
-    let certificate = webpki::EndEntityCert::try_from(der).ok()?;
-    let mut names = Vec::from_iter(certificate.valid_dns_names()).join(" ");
+fn host_names(fields: &CertificateFields<'_>) -> String {
+    let mut names = Vec::from_iter(fields.host_names()).join(" ");
     names.make_ascii_lowercase();
-    Some(names)
+    names
 }
 
 /// The bodies of the PEM blocks whose label ends with `wanted`. `None`: the file has anything but complete blocks.
@@ -229,55 +204,6 @@ fn decode(body: &[u8]) -> Option<CertificateDer<'static>> {
         .decode(joined)
         .ok()
         .map(CertificateDer::from)
-}
-
-/// As [`CertificateFacts::of`], but decodes only the fields that count.
-fn leaf_facts(der: &[u8], issuers: &mut IssuerNames) -> Option<CertificateFacts> {
-    let mut fields = Vec::with_capacity(8);
-    fields.extend(values(content(values(content(der)).next()?)));
-    let [
-        _version,
-        _serial,
-        _algorithm,
-        issuer,
-        validity,
-        subject,
-        public_key,
-        extensions,
-    ] = fields[..]
-    else {
-        return None;
-    };
-    let mut dates = values(content(validity)).map(|date| Time::from_der(date).ok());
-    let mut facts = CertificateFacts {
-        subject: name_text(subject)?,
-        issuer: issuers.text(issuer)?,
-        not_before: dates.next()??.to_unix_duration().as_secs(),
-        not_after: dates.next()??.to_unix_duration().as_secs(),
-        names_issuer_url: false,
-        public_key: public_key.to_vec(),
-        key_id: None,
-        issuer_key_id: None,
-    };
-    for extension in values(content(AnyRef::from_der(extensions).ok()?.value())) {
-        let mut parts = values(content(extension));
-        let id = value_of(parts.next()?, Tag::ObjectIdentifier)?;
-        if id == SubjectKeyIdentifier::OID.as_bytes() {
-            let value = value_of(parts.last()?, Tag::OctetString)?;
-            facts.key_id = Some(value_of(value, Tag::OctetString)?.to_vec());
-        } else if id == AuthorityKeyIdentifier::OID.as_bytes() {
-            let value = value_of(parts.last()?, Tag::OctetString)?;
-            let issuer: AuthorityKeyIdentifier = Decode::from_der(value).ok()?;
-            facts.issuer_key_id = issuer.key_identifier.map(|id| id.as_bytes().to_vec());
-        }
-        facts.names_issuer_url |= id == AuthorityInfoAccessSyntax::OID.as_bytes();
-    }
-    Some(facts)
-}
-
-fn value_of(der: &[u8], tag: Tag) -> Option<&[u8]> {
-    let any = AnyRef::from_der(der).ok()?;
-    (any.tag() == tag).then(|| any.value())
 }
 
 fn key_kind(public_key: &[u8]) -> Option<KeyKind> {
@@ -338,22 +264,6 @@ mod tests {
             assert_eq!(skimmer.outline(file, file), Some(loaded));
             assert_eq!(skimmer.outline(file, other_key.as_bytes()), None);
             assert_eq!(skimmer.outline(file, &file[..file.len() - 30]), None);
-        }
-    }
-
-    #[test]
-    fn a_name_has_the_same_text_by_the_short_way() {
-        for (text, is_short) in [
-            ("CN=mail.example-1.org", true),
-            ("CN=a,O=b", false),
-            ("O=b,CN=a", false),
-            (r"CN=a\,b", false),
-            ("O=b", false),
-        ] {
-            let name: Name = text.parse().unwrap();
-            let der = x509_cert::der::Encode::to_der(&name).unwrap();
-            assert_eq!(lone_host_name(&der).is_some(), is_short, "{text}");
-            assert_eq!(name_text(&der), Some(name.to_string()));
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Judges the certificate of a server, and its signature of the handshake.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
@@ -12,11 +13,11 @@ use rustls::{
 };
 use x509_cert::der::asn1::UintRef;
 use x509_cert::der::oid::db::{rfc5280, rfc5912};
-use x509_cert::der::{Decode as _, Encode as _};
-use x509_cert::ext::pkix::name::GeneralName;
-use x509_cert::ext::pkix::{BasicConstraints, ExtendedKeyUsage, SubjectAltName};
+use x509_cert::der::{AnyRef, Decode as _, Encode as _};
+use x509_cert::ext::pkix::BasicConstraints;
 use x509_cert::spki::SubjectPublicKeyInfoRef;
-use x509_cert::{Certificate, TbsCertificate};
+
+use crate::x509::CertificateFields;
 
 /// Sizes of RSA keys, in bits, whose signatures AWS-LC checks.
 const RSA_BITS: std::ops::RangeInclusive<usize> = 2048..=8192;
@@ -47,11 +48,10 @@ impl Authorities {
     }
 
     /// The content of a server's certificate, if that is self-signed and named itself.
-    fn named_itself(&self, certificate: &CertificateDer<'_>) -> Option<Certificate> {
+    fn named_itself(&self, certificate: &CertificateDer<'_>) -> Option<CertificateFields<'_>> {
         let named = self.certificates.iter().find(|it| *it == certificate)?;
-        let parsed = Certificate::from_der(named).ok()?;
-        let content = parsed.tbs_certificate();
-        (content.issuer() == content.subject()).then_some(parsed)
+        let fields = CertificateFields::parse(named).ok()?;
+        (fields.issuer == fields.subject).then_some(fields)
     }
 }
 
@@ -105,7 +105,7 @@ impl ServerCertVerifier for ServerVerifier {
             return Ok(ServerCertVerified::assertion());
         };
         if let Some(named) = authorities.named_itself(certificate) {
-            verify_self_signed(named.tbs_certificate(), name, now)?;
+            verify_self_signed(&named, name, now)?;
         } else {
             let parsed = ParsedCertificate::try_from(certificate)?;
             let (roots, all) = (&authorities.roots, self.algorithms.all);
@@ -171,9 +171,9 @@ pub(crate) fn verify_tls12_signature_with_raw_key(
 }
 
 fn is_no_ca(certificate: &CertificateDer<'_>) -> bool {
-    Certificate::from_der(certificate).is_ok_and(|parsed| {
-        let constraints = parsed.tbs_certificate().get_extension::<BasicConstraints>();
-        matches!(constraints, Ok(Some((_, it))) if !it.ca)
+    CertificateFields::parse(certificate).is_ok_and(|fields| {
+        let constraints = fields.extensions.get(rfc5280::ID_CE_BASIC_CONSTRAINTS);
+        matches!(constraints, Ok(Some(BasicConstraints { ca: false, .. })))
     })
 }
 
@@ -182,8 +182,7 @@ fn public_key(certificate: &CertificateDer<'_>) -> Option<SubjectPublicKeyInfoDe
     if let Ok(parsed) = ParsedCertificate::try_from(certificate) {
         return Some(parsed.subject_public_key_info());
     }
-    let parsed = Certificate::from_der(certificate).ok()?;
-    let key = parsed.tbs_certificate().subject_public_key_info();
+    let key = CertificateFields::parse(certificate).ok()?.key;
     key.to_der().ok().map(Into::into)
 }
 
@@ -212,25 +211,34 @@ pub(crate) fn is_usual(key: &SubjectPublicKeyInfoDer<'_>) -> bool {
 
 /// OpenSSL's rules for a certificate that is trusted itself: its dates, purpose and names count.
 fn verify_self_signed(
-    certificate: &TbsCertificate,
+    certificate: &CertificateFields<'_>,
     expected: &ServerName<'_>,
     time: UnixTime,
 ) -> Result<(), CertificateError> {
-    let validity = certificate.validity();
-    let [not_before, not_after] = [validity.not_before, validity.not_after]
-        .map(|it| UnixTime::since_unix_epoch(it.to_unix_duration()));
+    let dates = certificate
+        .dates()
+        .map_err(|_| CertificateError::BadEncoding)?;
+    let [not_before, not_after] = dates
+        .map(Duration::from_secs)
+        .map(UnixTime::since_unix_epoch);
     if time < not_before {
         return Err(CertificateError::NotValidYetContext { time, not_before });
     }
     if time > not_after {
         return Err(CertificateError::ExpiredContext { time, not_after });
     }
-    let purposes = certificate.get_extension::<ExtendedKeyUsage>();
+    let purposes = certificate
+        .extensions
+        .elements(rfc5280::ID_CE_EXT_KEY_USAGE);
     let purposes = purposes.map_err(|_| CertificateError::BadEncoding)?;
-    if purposes.is_some_and(|(_, it)| !it.0.contains(&rfc5280::ID_KP_SERVER_AUTH)) {
+    if purposes
+        .is_some_and(|purposes| !purposes.contains(&AnyRef::from(&rfc5280::ID_KP_SERVER_AUTH)))
+    {
         return Err(CertificateError::InvalidPurpose);
     }
-    let presented = names(certificate).map_err(|_| CertificateError::BadEncoding)?;
+    let presented = certificate
+        .server_names()
+        .map_err(|_| CertificateError::BadEncoding)?;
     if presented.iter().any(|it| is_name_of(it, expected)) {
         return Ok(());
     }
@@ -238,30 +246,6 @@ fn verify_self_signed(
         expected: expected.to_owned(),
         presented,
     })
-}
-
-/// Host names and addresses. The common name counts if subjectAltName has no host name.
-pub(crate) fn names(certificate: &TbsCertificate) -> x509_cert::der::Result<Vec<String>> {
-    let listed = certificate.get_extension::<SubjectAltName>()?;
-    let listed = listed.map(|(_, it)| it.0).unwrap_or_default();
-    let text = |name: &GeneralName| match name {
-        GeneralName::DnsName(host) => Some(host.to_string()),
-        GeneralName::IpAddress(octets) => {
-            let v4 = <[u8; 4]>::try_from(octets.as_bytes()).map(std::net::IpAddr::from);
-            let v6 = <[u8; 16]>::try_from(octets.as_bytes()).map(std::net::IpAddr::from);
-            v4.or(v6).ok().map(|ip| ip.to_string())
-        }
-        _ => None,
-    };
-    let mut names: Vec<String> = listed.iter().filter_map(text).collect();
-    if !listed
-        .iter()
-        .any(|it| matches!(it, GeneralName::DnsName(_)))
-    {
-        let common = certificate.subject().common_name()?;
-        names.extend(common.map(|it| it.value().into_owned()));
-    }
-    Ok(names)
 }
 
 /// A wildcard stands for the first label of a host name.
@@ -290,10 +274,7 @@ fn a_certificate_that_is_no_ca_vouches_only_for_itself() {
         let algorithms = crate::key_exchange::all_groups().signature_verification_algorithms;
         let verifier = ServerVerifier::new(Authorities::new(vec![own.der().clone()]), algorithms);
         let accepts = |certificate, name: &'static str| {
-            let (name, time) = (
-                name.try_into().unwrap(),
-                std::time::Duration::from_secs(1 << 31),
-            );
+            let (name, time) = (name.try_into().unwrap(), Duration::from_secs(1 << 31));
             let now = UnixTime::since_unix_epoch(time);
             verifier
                 .verify_server_cert(certificate, &[], &name, &[], now)

@@ -134,6 +134,7 @@ fn certificate_row(certificate: &CertificateInUse) -> CertificateRow {
         expires: expiry.expires.0,
         renew_by: Some(expiry.renew_by.0),
         impact: Some(impact.name().to_owned()),
+        has_unreadable_dates: expiry.has_unreadable_dates,
         intermediate: expiry.intermediate,
         servers: servers.iter().map(ToString::to_string).collect(),
     }

@@ -148,12 +148,15 @@ fn stalled_renewals(status: &CertificateStatus) -> Option<WatchedCertificate> {
 
 /// One entry, or one for each backend that shows the certificate. None if its expiry stops nothing.
 fn of_expiry(certificate: &CertificateInUse) -> Vec<WatchedCertificate> {
+    // Certificates for mail clients have warnings of their own.
+    let is_undated =
+        certificate.expiry.has_unreadable_dates && certificate.purpose != Purpose::Mail;
     let entry = |used_for, name| WatchedCertificate {
         used_for,
         name,
         renew_by: certificate.expiry.renew_by.0,
         expires: certificate.expiry.expires.0,
-        defect: None,
+        defect: is_undated.then(|| CertificateDefect::UnreadableDates.to_string()),
     };
     let used_for = match (certificate.purpose, certificate.impact) {
         (_, Impact::None) => return Vec::new(),
@@ -197,6 +200,8 @@ fn of_warning(
         CertificateDefect::Renewal { .. } | CertificateDefect::Unusable { .. } => {
             CertificateUse::Internal
         }
+        // Some clients accept such dates.
+        CertificateDefect::UnreadableDates => CertificateUse::Internal,
         CertificateDefect::NotYetValid { .. } | CertificateDefect::MissingIssuer { .. } => {
             CertificateUse::Mail
         }

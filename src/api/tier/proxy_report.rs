@@ -68,6 +68,9 @@ pub struct CertificateRow {
     /// The names or addresses of the servers that show the certificate.
     #[serde(default)]
     pub servers: Vec<String>,
+    /// Dates in the chain cannot be read, so it may expire before `expires`. Absent if they can.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_unreadable_dates: bool,
 }
 
 /// How long logins at a backend take, from the password to its OK.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use homing_core::Wall;
 use homing_core::availability::CertificateDefect;
-use homing_tls::chain::{CertificateFacts, Chain};
+use homing_tls::chain::{CertificateFacts, Chain, NEVER};
 use homing_tls::expiry::renew_by;
 use homing_tls::skim::{KeyKind, Outline};
 use homing_tls::trust;
@@ -15,8 +15,6 @@ use homing_tls::trust;
 use super::{Place, date};
 use crate::keys::Key;
 
-/// 9999-12-31: certificates without an end have this one.
-const NEVER: Wall = Wall(253_402_300_799);
 /// Where Debian, Red Hat and SUSE keep the CAs that the system trusts.
 const ROOT_BUNDLES: [&str; 3] = [
     "/etc/ssl/certs/ca-certificates.crt",
@@ -34,6 +32,7 @@ pub(crate) struct ServerCertificate {
     pub expires: Wall,
     pub(super) renew_by: Wall,
     pub(super) not_before: Wall,
+    pub(super) has_unreadable_dates: bool,
     pub(super) issuers: Arc<Issuers>,
     /// The hash of the files, once the certificate is in a set.
     pub(super) digest: u64,
@@ -74,7 +73,10 @@ impl ServerCertificate {
             let from = date(self.not_before);
             return Some(CertificateDefect::NotYetValid { from });
         }
-        self.issuers.missing.clone()
+        let undated = self
+            .has_unreadable_dates
+            .then_some(CertificateDefect::UnreadableDates);
+        undated.or_else(|| self.issuers.missing.clone())
     }
 
     /// Whether this certificate must not replace `old`.
@@ -152,8 +154,8 @@ impl ChainJudge {
             place: place.clone(),
             key,
             kind,
-            expires: expiring.map_or(NEVER, |(_, first)| Wall(first.not_after)),
-            renew_by: expiring.map_or(NEVER, |(_, first)| renew_by(first)),
+            expires: expiring.map_or(Wall(NEVER), |(_, first)| Wall(first.not_after)),
+            renew_by: expiring.map_or(Wall(NEVER), |(_, first)| renew_by(first)),
             not_before: Wall(
                 needed
                     .iter()
@@ -161,6 +163,8 @@ impl ChainJudge {
                     .max()
                     .unwrap_or(0),
             ),
+            has_unreadable_dates: needed.is_empty()
+                || needed.iter().any(|facts| facts.has_unreadable_dates),
             issuers,
             digest: 0,
             names: names.into(),

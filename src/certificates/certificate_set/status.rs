@@ -275,6 +275,7 @@ fn in_use(one: &ServerCertificate, impact: Impact) -> CertificateInUse {
             expires: one.expires,
             renew_by: one.renew_by,
             names: one.names().take(MAX_NAMES).map(str::to_owned).collect(),
+            has_unreadable_dates: one.has_unreadable_dates,
             intermediate: one.issuers.expiring.clone(),
         },
         file: Some(one.place.file.to_path_buf()),

@@ -13,7 +13,7 @@ use crate::watch::Impact;
 use homing_core::availability::CertificateDefect;
 use homing_kit::authority::Pem;
 use homing_settings::Certificate;
-use homing_tls::skim::Outline;
+use homing_tls::skim::{Outline, Skimmer};
 
 /// 2020-01-01, 2025-01-01 and 2030-01-01.
 const Y2020: Wall = Wall(1_577_836_800);
@@ -270,6 +270,34 @@ fn an_expired_one_is_named_beside_a_valid_one_with_another_type_of_key() {
     let both = set(&[content("valid", "a.example", (2020, 2030)), other]);
     let expired = "certificate other: it expired on 2020-01-01 00:00 UTC: renew it";
     assert_eq!(warnings(&both, NOW), [expired]);
+}
+
+#[test]
+fn an_unusual_field_hides_no_expiry() {
+    let mut params = params("a.example", (2010, 2020));
+    let long_oid = [2, 25, u64::MAX];
+    params.custom_extensions = vec![CustomExtension::from_oid_content(&long_oid, vec![5, 0])];
+    params
+        .distinguished_name
+        .push(DnType::from_oid(&long_oid), "x");
+    let mut odd = issued("a", &params, None, "");
+    let said = |content: &Content| {
+        let (cert, key) = content.files.as_ref().unwrap();
+        let loaded = Outline::from(&content.chain().unwrap());
+        assert_eq!(loaded.names, "a.example");
+        assert_eq!(Skimmer::default().outline(cert, key), Some(loaded));
+        warnings(&set(std::slice::from_ref(content)), NOW).concat()
+    };
+    assert!(said(&odd).contains("it expired on 2020-01-01"));
+
+    let mut der = odd.chain().unwrap().key.cert[0].to_vec();
+    let end = der
+        .windows(8)
+        .position(|bytes| bytes == b"20010100")
+        .unwrap();
+    der[end..][..4].copy_from_slice(b"2013");
+    odd.files.as_mut().unwrap().0 = homing_tls::pem::of_certificate(&der).into();
+    assert!(said(&odd).contains("its dates cannot be read"));
 }
 
 #[test]

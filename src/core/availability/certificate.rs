@@ -43,6 +43,9 @@ pub enum CertificateDefect {
         /// Otherwise the issuer may be a root that clients have.
         is_certain: bool,
     },
+    /// The dates of the certificate or of an intermediate are malformed. Some clients accept them.
+    #[error("its dates cannot be read, so it may have expired: have it issued again")]
+    UnreadableDates,
     /// The file has changed, and the earlier certificate stays in use.
     #[error("clients get the earlier one until {until}, since the renewal is unusable: {why}")]
     Renewal {
@@ -78,7 +81,9 @@ impl CertificateDefect {
             | CertificateDefect::NotYetValid { .. }
             | CertificateDefect::ExpiredCrl { .. } => true,
             CertificateDefect::MissingIssuer { is_certain, .. } => *is_certain,
-            CertificateDefect::Renewal { .. } | CertificateDefect::Unusable { .. } => false,
+            CertificateDefect::UnreadableDates
+            | CertificateDefect::Renewal { .. }
+            | CertificateDefect::Unusable { .. } => false,
         }
     }
 }

@@ -55,6 +55,12 @@ fn warning(certificate: &CertificateInUse, now: Wall) -> Option<String> {
     let CertificateInUse {
         purpose, expiry, ..
     } = certificate;
+    if expiry.has_unreadable_dates && *purpose != Purpose::Mail {
+        let purpose = purpose.name();
+        return Some(format!(
+            "the {purpose} certificate {certificate} has unreadable dates"
+        ));
+    }
     let has_expired = expiry.expires < now;
     // The ring thread and the status of the certificates for mail clients have lines of their own.
     let is_logged_elsewhere =

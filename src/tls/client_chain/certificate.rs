@@ -9,10 +9,11 @@ use x509_cert::ext::pkix::name::GeneralName;
 use x509_cert::spki::SubjectPublicKeyInfoOwned;
 
 use super::Defect;
-use super::fields::{CertificateFields, decode};
+use super::fields::DecodedFields;
 use super::names::CanonicalName;
 use super::signature::Signed;
 use crate::client_identity::distinguished;
+use crate::x509::{CertificateFields, decode};
 
 /// Netscape's certificate type, which old versions of easy-rsa set, and its bits for TLS clients and their CAs.
 const NETSCAPE_TYPE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.113730.1.1");
@@ -46,7 +47,7 @@ const KNOWN_EXTENSIONS: [ObjectIdentifier; 11] = [
 /// A certificate whose extensions are well-formed, as far as they count here.
 #[derive(Debug)]
 pub(super) struct Certificate {
-    pub fields: CertificateFields,
+    pub fields: DecodedFields,
     pub signed: Signed,
     pub subject: CanonicalName,
     pub issuer: CanonicalName,
@@ -55,6 +56,7 @@ pub(super) struct Certificate {
     basic_constraints: Option<BasicConstraints>,
     key_usage: Option<u8>,
     netscape_type: Option<u8>,
+    has_unknown_critical_extension: bool,
     /// The certificate has no extended key usage, or one with clientAuth.
     allows_client_auth: bool,
     /// `None` stands for one that cannot be decoded, such as a mail address that is not ASCII.
@@ -87,8 +89,9 @@ impl BasicConstraints {
 
 impl Certificate {
     pub fn parse(bytes: &[u8]) -> der::Result<Certificate> {
-        let fields = CertificateFields::parse(bytes)?;
-        let extensions = &fields.extensions;
+        let encoded = CertificateFields::parse(bytes)?;
+        let fields = DecodedFields::of(&encoded)?;
+        let extensions = &encoded.extensions;
         let basic = extensions.elements(rfc5280::ID_CE_BASIC_CONSTRAINTS)?;
         let purposes = extensions.elements(rfc5280::ID_CE_EXT_KEY_USAGE)?;
         let names = extensions.elements(rfc5280::ID_CE_SUBJECT_ALT_NAME)?;
@@ -108,6 +111,7 @@ impl Certificate {
             basic_constraints: basic.as_deref().map(BasicConstraints::parse).transpose()?,
             key_usage: extensions.flags(rfc5280::ID_CE_KEY_USAGE)?,
             netscape_type: extensions.flags(NETSCAPE_TYPE)?,
+            has_unknown_critical_extension: extensions.has_critical_outside(&KNOWN_EXTENSIONS),
             allows_client_auth: purposes.is_none_or(|purposes| purposes.contains(&client_auth)),
             alternative_names: names.collect(),
             name_constraints: extensions.get(rfc5280::ID_CE_NAME_CONSTRAINTS)?,
@@ -197,11 +201,7 @@ impl Certificate {
 
     /// The rules for each certificate of a chain.
     fn check_extensions(&self) -> Result<(), Defect> {
-        if self
-            .fields
-            .extensions
-            .has_critical_outside(&KNOWN_EXTENSIONS)
-        {
+        if self.has_unknown_critical_extension {
             return Err(Defect::UnknownExtension);
         }
         match self.allows_client_auth {

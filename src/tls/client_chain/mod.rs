@@ -7,7 +7,7 @@
 //! | module | what it does |
 //! |---|---|
 //! | `certificate` | one certificate, and the rules that need no other |
-//! | `fields` | splits certificates and CRLs into their fields |
+//! | `fields` | the fields that must be well-formed |
 //! | `names` | compares distinguished names, and applies name constraints |
 //! | `path` | finds the chain from a client's certificate to a trust anchor, and checks it |
 //! | `revocation` | CRLs: whose they are, and which one counts |
@@ -32,13 +32,14 @@ use rustls::{
 use x509_cert::der::Encode as _;
 
 use self::certificate::Certificate;
-pub(crate) use self::fields::CertificateFields;
+pub(crate) use self::fields::DecodedFields;
 use self::names::CanonicalName;
 pub use self::revocation::Crl;
 use self::revocation::Revocations;
 use self::signature::ALGORITHMS;
 use crate::certificate_date;
 use crate::verifier::verify_tls12_signature_with_raw_key;
+use crate::x509::CertificateFields;
 
 /// With more CAs clients are not told their names: these must fit into one message of the handshake.
 const MAX_HINTS: usize = 64;
@@ -216,7 +217,7 @@ impl ClientCertVerifier for Verifier {
 /// Reads a certificate's public key by the parser that verifies chains, so that the key is the one which a CA has
 /// signed.
 fn public_key(der: &[u8]) -> Result<SubjectPublicKeyInfoDer<'static>, CertificateError> {
-    let key = CertificateFields::parse(der).and_then(|fields| fields.key.to_der());
+    let key = DecodedFields::parse(der).and_then(|fields| fields.key.to_der());
     key.map(Into::into)
         .map_err(|_| CertificateError::BadEncoding)
 }

@@ -10,10 +10,10 @@ use x509_cert::ext::pkix::name::DistributionPointName::FullName;
 use x509_cert::spki::SubjectPublicKeyInfoOwned;
 
 use super::certificate::Certificate;
-use super::fields::CrlFields;
 use super::names::CanonicalName;
 use super::signature::Signed;
 use super::{Defect, unix_time};
+use crate::x509::CrlFields;
 
 /// A complete CRL of version 2.
 #[derive(Debug)]

@@ -177,13 +177,15 @@ function showCertificates() {
   const soonest = [...all.values()].sort((a, b) => a.expires - b.expires).slice(0, ROWS_SHOWN);
   settle(byId("certificates"), ...soonest.map((it) => {
     const days = Math.floor((it.expires - Date.now() / 1000) / 86400);
-    const isOverdue = it.renew_by ? it.renew_by <= Date.now() / 1000 : days < EXPIRES_SOON_DAYS;
+    const isOverdue = it.has_unreadable_dates ||
+      (it.renew_by ? it.renew_by <= Date.now() / 1000 : days < EXPIRES_SOON_DAYS);
+    const left = it.has_unreadable_dates ? "unreadable dates" : `${number(days)} days`;
     const kind = it.impact === "none" ? "" : days < 0 ? "bad" : isOverdue ? "warn" : "good";
     const more = it.servers.length > 1 ? ` and ${it.servers.length - 1} more` : "";
     const place = it.servers.length ? `${it.purpose} ${it.servers[0]}${more}, seen` : it.file;
     const where = it.proxies.length === tier.proxies.length ? "all proxies" : it.proxies.join(", ");
     return element("li", {},
-      element("span", { className: `pill ${kind}`, textContent: days < 0 ? "expired" : `${number(days)} days` }),
+      element("span", { className: `pill ${kind}`, textContent: days < 0 ? "expired" : left }),
       element("b", { textContent: it.names.join(", ") || it.purpose }),
       element("span", { className: "grow", textContent: `expires ${when(it.expires)}` }),
       element("span", { className: "quiet", textContent: `${place} at ${where}` }));

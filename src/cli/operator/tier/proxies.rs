@@ -159,17 +159,23 @@ pub(crate) fn certificates(options: &TierOptions) -> Done {
                 .cast_signed()
                 .saturating_sub(clock::real().0.cast_signed())
                 .div_euclid(86_400);
+            let [days_left, expires] = if certificate.has_unreadable_dates {
+                ["?", "unreadable"].map(str::to_owned)
+            } else {
+                [days.to_string(), output::time(certificate.expires)]
+            };
             table.row([
                 (*proxy).to_owned(),
                 certificate.purpose.clone(),
-                days.to_string(),
-                output::time(certificate.expires),
+                days_left,
+                expires,
                 certificate.names.join(","),
                 place(certificate),
             ]);
-            let is_overdue = certificate
-                .renew_by
-                .map_or(days < EXPIRES_SOON, |time| time <= clock::real().0);
+            let is_overdue = certificate.has_unreadable_dates
+                || certificate
+                    .renew_by
+                    .map_or(days < EXPIRES_SOON, |time| time <= clock::real().0);
             table.problem(is_overdue && certificate.impact.as_deref() != Some("none"));
         }
         table

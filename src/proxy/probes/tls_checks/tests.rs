@@ -31,6 +31,7 @@ fn passes(served: &Served, expires: Wall) -> Vec<Vec<Service>> {
         renew_by: expires,
         names: Vec::new(),
         intermediate: None,
+        has_unreadable_dates: false,
     };
     let shown = vec![CertificateInUse::of_file(Purpose::Backend, None, expiry)];
     let kinds = [
