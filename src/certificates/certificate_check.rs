@@ -1,13 +1,16 @@
 //! Reads all certificates for mail clients without serving them, as `homing check` does.
 
+use std::sync::Arc;
 use std::thread;
 
 use homing_os::{clock, threads};
 use homing_settings::Certificate;
 use homing_tls::skim::{Outline, Skimmer};
 use parking_lot::Mutex;
+use rustls::sign::CertifiedKey;
 
-use crate::certificate_files::{are_few, read};
+use crate::certificate_files::{Content, are_few, read};
+use crate::certificate_pattern::Pattern;
 use crate::certificate_set::{CertificateSet, ChainJudge, Place, Survey};
 use crate::keys::Key;
 
@@ -16,7 +19,7 @@ use crate::keys::Key;
 pub enum Depth {
     /// Names, dates and chains.
     Certificates,
-    /// Each key is loaded too.
+    /// Each key is loaded too, and the certificates of contested names are verified.
     Keys,
 }
 
@@ -27,7 +30,7 @@ pub fn check(pairs: &[Certificate], depth: Depth) -> CertificateSet {
     let contents = Mutex::new(
         sources.flat_map(|(source, pair)| read(pair).map(move |content| (source, content))),
     );
-    let set = Mutex::new(CertificateSet::default());
+    let set = Mutex::new(CertificateSet::new(pairs));
     let work = || {
         let mut judge = ChainJudge::default();
         let mut skimmer = Skimmer::default();
@@ -50,14 +53,36 @@ pub fn check(pairs: &[Certificate], depth: Depth) -> CertificateSet {
     } else {
         threads::usable() - 1
     };
+    run_with_helpers(helpers, work);
+    let mut set = set.into_inner();
+    if depth == Depth::Keys {
+        let unexamined = Mutex::new(set.iter());
+        run_with_helpers(helpers, || {
+            let judge = ChainJudge::default();
+            for one in std::iter::from_fn(|| unexamined.lock().next()) {
+                set.examine(one, &judge, |rival| load_again(pairs, &rival.place));
+            }
+        });
+    }
+    set.use_survey(Survey::of(&set, now));
+    set
+}
+
+fn load_again(pairs: &[Certificate], place: &Place) -> Option<Arc<CertifiedKey>> {
+    let pair = &pairs[place.source];
+    let content = match Pattern::new(pair) {
+        Some(pattern) => Content::read(pattern.pair_of(&place.file)?, true),
+        None => Content::read(pair.clone(), false),
+    };
+    Some(Arc::new(content.chain().ok()?.key))
+}
+
+fn run_with_helpers(helpers: usize, work: impl Fn() + Sync) {
     thread::scope(|scope| {
         for _ in 0..helpers {
             // This thread does the share of one that cannot start.
-            let _ = thread::Builder::new().spawn_scoped(scope, work);
+            let _ = thread::Builder::new().spawn_scoped(scope, &work);
         }
         work();
     });
-    let mut set = set.into_inner();
-    set.use_survey(Survey::of(&set, now));
-    set
 }

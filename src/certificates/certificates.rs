@@ -16,7 +16,7 @@ use parking_lot::RwLock;
 use crate::certificate_files::{CertificateFileError, Content, FEW};
 use crate::certificate_pattern::Pattern;
 use crate::certificate_set::{
-    CertificateSet, CertificateStatus, ChainJudge, Place, ServerCertificate, Survey, date,
+    CertificateSet, CertificateStatus, ChainJudge, Contests, Place, ServerCertificate, Survey, date,
 };
 use crate::default_certificate::Defaults;
 use crate::keys::{Key, KeyStore};
@@ -42,6 +42,7 @@ pub struct Certificates {
     gone: BTreeSet<Place>,
     /// Files whose key has failed at its first use, until the scanner is told.
     rejected: BTreeSet<Stamp>,
+    contests: Contests,
     round: Round,
     status: Arc<CertificateStatus>,
 }
@@ -50,6 +51,7 @@ pub struct Certificates {
 #[derive(Default)]
 struct Round {
     has_changes: bool,
+    has_contests: bool,
     /// The first [`FEW`] files with a new certificate, and one more to tell that there are many.
     renewed: BTreeSet<Place>,
     /// The first [`FEW`] files that cannot be used.
@@ -68,7 +70,7 @@ impl Certificates {
         let state_folder = file.as_ref().and_then(|file| file.path().parent());
         let folders = [Some(config.lmtp_spool_dir.as_path()), state_folder];
         Certificates {
-            set: Arc::default(),
+            set: Arc::new(RwLock::new(CertificateSet::new(&pairs))),
             spool_folders: folders.into_iter().flatten().map(Path::to_owned).collect(),
             defaults: pairs
                 .first()
@@ -79,6 +81,7 @@ impl Certificates {
             digests: ahash::RandomState::with_seed(random::seed() as usize),
             gone: BTreeSet::new(),
             rejected: BTreeSet::new(),
+            contests: Contests::default(),
             round: Round::default(),
             status: Arc::default(),
         }
@@ -119,6 +122,7 @@ impl Certificates {
                 }
             }
         }
+        self.decide_contests(Contests::AT_ONCE);
         Ok(())
     }
 
@@ -130,6 +134,18 @@ impl Certificates {
             let source = self.pairs.iter().position(|pair| content.is_of(pair));
             self.update(source.unwrap_or(index), Stamp::default(), content);
         }
+        self.decide_contests(Contests::AT_ONCE);
+    }
+
+    /// Goes on verifying the certificates of contested names, if a round had too many. Takes up to about a second.
+    pub fn catch_up(&mut self) {
+        self.decide_contests(Contests::IN_BACKGROUND);
+    }
+
+    fn decide_contests(&mut self, portion: usize) {
+        // Handshakes only read the set too, so the lock holds up none.
+        let set = self.set.read();
+        self.round.has_contests |= self.contests.decide(&set, &self.round.judge, portion);
     }
 
     /// Returns whether the files are usable.
@@ -148,7 +164,10 @@ impl Certificates {
         let read = self.parse(&place, old.as_deref(), stamp, content);
         let is_usable = read.is_ok();
         self.round.note(&place, is_usable);
-        self.set.write().update(place, digest, read, clock::wall());
+        let added = self.set.write().update(place, digest, read, clock::wall());
+        if let Some(added) = added {
+            self.contests.add(&added);
+        }
         is_usable
     }
 
@@ -210,8 +229,8 @@ impl Certificates {
         }
     }
 
-    /// Ends a round: logs its changes, and makes the status. Does nothing unless a file has changed, a key has failed or
-    /// a date has passed.
+    /// Ends a round: logs its changes, and makes the status. Does nothing unless a file has changed, a key has failed,
+    /// a contest was found or a date has passed.
     pub fn conclude(&mut self) {
         let failures = Vec::from_iter(self.keys.iter().flat_map(|keys| keys.take_failures()));
         if !failures.is_empty() {
@@ -219,7 +238,8 @@ impl Certificates {
             self.reject_failed_keys();
         }
         let now = clock::wall();
-        if !self.round.has_changes && self.status.valid_until.is_none_or(|end| now < end) {
+        let has_news = self.round.has_changes || self.round.has_contests;
+        if !has_news && self.status.valid_until.is_none_or(|end| now < end) {
             return;
         }
         let before = self.set.read().fallbacks().first().cloned();

@@ -11,7 +11,7 @@ use homing_tls::pem;
 use rustls::pki_types::ServerName;
 use zeroize::Zeroizing;
 
-use crate::certificate_set::{CertificateSet, ChainJudge, Place, Survey};
+use crate::certificate_set::{CertificateSet, ChainJudge, Place, Roots, Survey};
 use homing_os::store::StoredFile;
 
 /// A certificate and its key.
@@ -76,7 +76,7 @@ fn set_of(file: &Path, pem: &str) -> CertificateSet {
             source: 0,
             file: file.into(),
         };
-        let certificate = ChainJudge::trusting(Default::default).resident(&place, chain);
+        let certificate = ChainJudge::trusting(Roots::none).resident(&place, chain);
         set.update(place, 0, Ok(certificate), clock::wall());
         set.use_survey(Survey::of(&set, clock::wall()));
     }

@@ -25,7 +25,7 @@ impl Pace {
         }
     }
 
-    /// Lets waiting threads run if the turn is over. Call it after each step, and hold no lock.
+    /// Lets waiting threads run if the turn is over. Call it after each step, and hold no lock that they need.
     pub fn give_way(&mut self) {
         let now = clock::mono();
         if now.since(self.turn_began) >= TURN && self.delay < MAX_DELAY {

@@ -12,6 +12,8 @@ use homing_wire::metrics::{Exposition, Kind};
 use homing_wire::words::first_few;
 use parking_lot::Mutex;
 
+use crate::certificate_set::HiddenCertificate;
+
 /// What a certificate is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Purpose {
@@ -96,6 +98,8 @@ pub struct CertificateInUse {
     pub file: Option<PathBuf>,
     /// The servers that show the certificate.
     pub servers: Vec<BackendId>,
+    /// Set if mail clients get another certificate for one of the names.
+    pub hidden: Option<Box<HiddenCertificate>>,
 }
 
 impl CertificateInUse {
@@ -107,6 +111,7 @@ impl CertificateInUse {
             expiry,
             file: file.map(Path::to_owned),
             servers: Vec::new(),
+            hidden: None,
         }
     }
 
@@ -132,6 +137,7 @@ impl CertificateInUse {
             expiry: shown.chain,
             file: None,
             servers: vec![server],
+            hidden: None,
         };
         let authority = shown
             .authority

@@ -186,6 +186,7 @@ impl CertificateLoader {
                 proxy.tls.scanner_fault.store(fault);
                 self.feed.take_if(|_| fault == Some(ScannerFault::Ended));
             }
+            self.certificates.catch_up();
             self.certificates.conclude();
             self.certificates.publish(&proxy.tls);
         }

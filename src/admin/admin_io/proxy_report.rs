@@ -121,6 +121,7 @@ fn certificate_row(certificate: &CertificateInUse) -> CertificateRow {
         expiry,
         file,
         servers,
+        hidden,
     } = certificate.clone();
     CertificateRow {
         purpose: purpose.name().to_owned(),
@@ -135,6 +136,7 @@ fn certificate_row(certificate: &CertificateInUse) -> CertificateRow {
         renew_by: Some(expiry.renew_by.0),
         impact: Some(impact.name().to_owned()),
         has_unreadable_dates: expiry.has_unreadable_dates,
+        hidden_by: hidden.map(|hidden| hidden.by.display().to_string()),
         intermediate: expiry.intermediate,
         servers: servers.iter().map(ToString::to_string).collect(),
     }

@@ -71,6 +71,9 @@ pub struct CertificateRow {
     /// Dates in the chain cannot be read, so it may expire before `expires`. Absent if they can.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_unreadable_dates: bool,
+    /// The file that mail clients get instead of this valid one, for at least one name. Absent if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hidden_by: Option<String>,
 }
 
 /// How long logins at a backend take, from the password to its OK.

@@ -1,26 +1,33 @@
 //! What is kept in memory of one certificate.
 
 use std::cell::LazyCell;
-use std::collections::{BTreeSet, HashSet};
-use std::path::Path;
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, LazyLock};
 
+use crossbeam::atomic::AtomicCell;
 use homing_core::Wall;
 use homing_core::availability::CertificateDefect;
+use homing_os::random;
 use homing_tls::chain::{CertificateFacts, Chain, NEVER};
 use homing_tls::expiry::renew_by;
 use homing_tls::skim::{KeyKind, Outline};
-use homing_tls::trust;
+use rustls::sign::CertifiedKey;
 
-use super::{Place, date};
+use super::{Place, Roots, date};
 use crate::keys::Key;
 
-/// Where Debian, Red Hat and SUSE keep the CAs that the system trusts.
-const ROOT_BUNDLES: [&str; 3] = [
-    "/etc/ssl/certs/ca-certificates.crt",
-    "/etc/pki/tls/certs/ca-bundle.crt",
-    "/etc/ssl/ca-bundle.pem",
-];
+/// Keyed, so that no customer can make a file pass for the copy of another.
+static FINGERPRINTS: LazyLock<ahash::RandomState> =
+    LazyLock::new(|| ahash::RandomState::with_seed(random::seed() as usize));
+
+/// Whether a chain leads to a root of this system.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Trust {
+    None,
+    /// The names of the issuers say so. That counts until a contest has the signatures verified.
+    Claimed,
+    Verified,
+}
 
 /// A certificate with its key.
 #[derive(Debug)]
@@ -36,6 +43,10 @@ pub(crate) struct ServerCertificate {
     pub(super) issuers: Arc<Issuers>,
     /// The hash of the files, once the certificate is in a set.
     pub(super) digest: u64,
+    pub(super) trust: AtomicCell<Trust>,
+    /// Another certificate has been found for one of the names.
+    pub(super) is_contested: AtomicCell<bool>,
+    fingerprint: u32,
     names: Box<str>,
 }
 
@@ -56,6 +67,15 @@ impl ServerCertificate {
 
     pub(super) fn is_valid(&self, now: Wall) -> bool {
         self.not_before <= now && now < self.expires
+    }
+
+    pub(super) fn is_trusted(&self) -> bool {
+        self.trust.load() != Trust::None
+    }
+
+    /// Whether the two files have the same chain, as when the settings name a file that a pattern finds too.
+    pub(super) fn is_copy_of(&self, other: &ServerCertificate) -> bool {
+        self.fingerprint == other.fingerprint && self.names == other.names
     }
 
     pub(super) fn lacks_issuer(&self) -> bool {
@@ -99,19 +119,19 @@ impl ServerCertificate {
 
 /// Judges chains by the CAs that this system trusts. Make one for each round of changes: it reads those only once.
 pub(crate) struct ChainJudge {
-    roots: LazyCell<HashSet<String>>,
+    roots: LazyCell<Roots>,
     known: BTreeSet<Arc<Issuers>>,
 }
 
 impl Default for ChainJudge {
     fn default() -> ChainJudge {
-        ChainJudge::trusting(system_roots)
+        ChainJudge::trusting(Roots::of_system)
     }
 }
 
 impl ChainJudge {
-    /// `roots` gives the names of the trusted CAs.
-    pub fn trusting(roots: fn() -> HashSet<String>) -> ChainJudge {
+    /// `roots` is called when the first chain needs them.
+    pub fn trusting(roots: fn() -> Roots) -> ChainJudge {
         ChainJudge {
             roots: LazyCell::new(roots),
             known: BTreeSet::new(),
@@ -150,6 +170,9 @@ impl ChainJudge {
             self.known.insert(Arc::clone(&issuers));
             issuers
         });
+        let names_root = needed
+            .last()
+            .is_some_and(|last| !last.is_self_issued() && self.roots.contains(&last.issuer));
         ServerCertificate {
             place: place.clone(),
             key,
@@ -167,8 +190,27 @@ impl ChainJudge {
                 || needed.iter().any(|facts| facts.has_unreadable_dates),
             issuers,
             digest: 0,
+            trust: AtomicCell::new(if names_root {
+                Trust::Claimed
+            } else {
+                Trust::None
+            }),
+            is_contested: AtomicCell::new(false),
+            fingerprint: FINGERPRINTS.hash_one(&path) as u32,
             names: names.into(),
         }
+    }
+
+    /// Decides by its signatures whether `one` is trusted. `served` is `None` if its key cannot be loaded.
+    pub(super) fn verify(&self, one: &ServerCertificate, served: Option<&CertifiedKey>) {
+        // Each handshake compares the dates itself, so the result must hold for the whole validity.
+        let last_second = Wall(one.expires.0.saturating_sub(1));
+        let is_accepted = served.is_some_and(|key| self.roots.accept(&key.cert, last_second));
+        one.trust.store(if is_accepted {
+            Trust::Verified
+        } else {
+            Trust::None
+        });
     }
 
     /// Only this system's roots are known here, so a private chain with an intermediate counts as complete.
@@ -182,11 +224,4 @@ impl ChainJudge {
             is_certain: is_public && path.len() == 1,
         })
     }
-}
-
-fn system_roots() -> HashSet<String> {
-    let bundles = ROOT_BUNDLES.map(Path::new).into_iter();
-    let roots = bundles.flat_map(trust::certificates).flatten();
-    let subject = |root| Some(CertificateFacts::of(&root)?.subject);
-    roots.filter_map(subject).collect()
 }

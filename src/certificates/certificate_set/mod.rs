@@ -6,14 +6,20 @@
 //! | `entry` | what one pair of files has given |
 //! | `place` | the order of their files |
 //! | `name_index` | finds them by a host name |
+//! | `precedence` | which of several for one name is served, and which are hidden |
+//! | `contests` | finds those that share a name, and has their signatures verified |
+//! | `roots` | the CAs that this system trusts |
 //! | `survey` | the few that the status and clients without SNI depend on |
 //! | `status` | what is wrong with them, and when they expire |
 //! | `site_names` | tells the site's own from those of customers |
 
 mod certificate;
+mod contests;
 mod entry;
 mod name_index;
 mod place;
+mod precedence;
+mod roots;
 mod site_names;
 mod status;
 mod survey;
@@ -22,15 +28,20 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use homing_core::Wall;
+use homing_settings::Certificate;
 use homing_tls::skim::KeyKind;
 
 pub(crate) use self::certificate::{ChainJudge, ServerCertificate};
+pub(crate) use self::contests::Contests;
 use self::entry::Entry;
 use self::name_index::NameIndex;
 pub(crate) use self::place::Place;
+pub use self::precedence::HiddenCertificate;
+pub(crate) use self::roots::Roots;
 pub use self::status::CertificateStatus;
 pub(crate) use self::survey::Survey;
 use crate::certificate_files::CertificateFileError;
+use crate::certificate_pattern::Pattern;
 
 /// Most certificates of one name that a handshake considers. Each customer may have a copy of one wildcard.
 const MAX_CANDIDATES: usize = 256;
@@ -49,17 +60,28 @@ pub struct CertificateSet {
     /// The file that comes before all others, whatever its name.
     preferred: Option<Place>,
     survey: Survey,
+    /// For each pair of the settings, whether it is a pattern.
+    patterns: Vec<bool>,
 }
 
 impl CertificateSet {
-    /// Takes what the files at `place` hold now. Their earlier certificate stays if that is better.
+    /// An empty set for these pairs of the settings.
+    pub(crate) fn new(pairs: &[Certificate]) -> CertificateSet {
+        let is_pattern = |pair| Pattern::new(pair).is_some();
+        CertificateSet {
+            patterns: pairs.iter().map(is_pattern).collect(),
+            ..CertificateSet::default()
+        }
+    }
+
+    /// Takes what the files at `place` hold now. Their earlier certificate stays if that is better. Returns the new one.
     pub(crate) fn update(
         &mut self,
         place: Place,
         digest: u64,
         read: Result<ServerCertificate, CertificateFileError>,
         now: Wall,
-    ) {
+    ) -> Option<Arc<ServerCertificate>> {
         let before = self.take(&place);
         let old = best(before.iter().flat_map(Entry::certificates), now).cloned();
         let kept = old.filter(|old| {
@@ -67,7 +89,10 @@ impl CertificateSet {
                 .ok()
                 .is_none_or(|new| new.is_worse_than(old, now))
         });
-        self.insert(Entry::new(place, digest, read, kept));
+        let entry = Entry::new(place, digest, read, kept);
+        let added = entry.current().ok().cloned();
+        self.insert(entry);
+        added
     }
 
     fn insert(&mut self, entry: Entry) {
@@ -117,6 +142,8 @@ impl CertificateSet {
     /// Whether the fallbacks and the status need [`CertificateSet::use_survey`]. Ask after each round of changes.
     pub(crate) fn needs_survey(&self, now: Wall) -> bool {
         self.survey.is_outdated(now)
+            || self.default_certificate(now).map(Arc::as_ptr)
+                != self.fallbacks().first().map(Arc::as_ptr)
     }
 
     /// Takes a survey that was made since the last change.
@@ -200,7 +227,7 @@ impl CertificateSet {
         let server = server.map(str::to_lowercase).unwrap_or_default();
         let has_key = |one: &&Arc<ServerCertificate>| one.key.failure().is_none();
         let is_usable = |one: &&Arc<ServerCertificate>| can_sign(one.kind) && has_key(one);
-        best_of_name(self.named(&server).filter(is_usable), now)
+        self.winner(&server, self.named(&server).filter(is_usable), now)
             .or_else(|| best(self.survey.fallbacks.iter().filter(is_usable), now))
             .or_else(|| self.survey.fallbacks.iter().find(has_key))
     }
@@ -214,20 +241,6 @@ fn best<'c>(
     let mut all = all.peekable();
     let first = *all.peek()?;
     all.find(|one| one.is_valid(now)).or(Some(first))
-}
-
-/// As [`best`], but a certificate without its intermediate makes way for a valid one that has it. All must be for one
-/// name: the default must not make way for a customer's.
-fn best_of_name<'c>(
-    mut all: impl Iterator<Item = &'c Arc<ServerCertificate>> + Clone,
-    now: Wall,
-) -> Option<&'c Arc<ServerCertificate>> {
-    let first = best(all.clone(), now)?;
-    if !first.lacks_issuer() {
-        return Some(first);
-    }
-    all.find(|other| first.is_worse_than(other, now))
-        .or(Some(first))
 }
 
 #[cfg(test)]

@@ -64,6 +64,14 @@ impl SiteNames {
         self.is_partial && self.neighbours.len() <= HANDFUL
     }
 
+    /// Whether a certificate's name is in a domain of the site, and yet not among [`SiteNames::own`].
+    pub fn is_subdomain_of_customer(&self, name: &str) -> bool {
+        self.neighbours.len() > HANDFUL
+            && self.domains.contains(domain(name))
+            && !is_of_service(name)
+            && !self.default.contains(name)
+    }
+
     /// The names that are no customer's.
     pub fn own(&self) -> BTreeSet<&str> {
         let are_few = self.neighbours.len() <= HANDFUL;

@@ -9,7 +9,7 @@ use homing_core::availability::{CertificateDefect, CertificateWarning};
 use homing_tls::expiry::{Expiry, MAX_NAMES};
 
 use super::survey::MAX_LISTED;
-use super::{CertificateSet, Entry, ServerCertificate, best, best_of_name, date};
+use super::{CertificateSet, Entry, HiddenCertificate, ServerCertificate, best, date};
 use crate::certificate_files::FEW;
 use crate::watch::{CertificateInUse, Impact, Purpose};
 
@@ -32,7 +32,7 @@ pub struct CertificateStatus {
     pub expires: Option<Wall>,
     /// The worst of what is wrong with them.
     pub warnings: BTreeSet<CertificateWarning>,
-    listed: Vec<(Arc<ServerCertificate>, Impact)>,
+    listed: Vec<Listed>,
     /// How many customers' certificates are overdue. `None`: so few that their own domains may be the cause.
     pub stalled_renewals: Option<usize>,
     /// A file of the site's own whose good certificate only this process still has, and what is wrong with it.
@@ -44,21 +44,37 @@ pub struct CertificateStatus {
     pub(crate) valid_until: Option<Wall>,
 }
 
+#[derive(Debug)]
+struct Listed {
+    certificate: Arc<ServerCertificate>,
+    impact: Impact,
+    hidden: Option<Box<HiddenCertificate>>,
+}
+
+impl Listed {
+    fn in_use(&self) -> CertificateInUse {
+        CertificateInUse {
+            hidden: self.hidden.clone(),
+            ..in_use(&self.certificate, self.impact)
+        }
+    }
+}
+
 impl CertificateStatus {
     /// The site's own certificates and those that expire first, in the order of expiry.
     pub fn files(&self) -> impl Iterator<Item = CertificateInUse> {
-        self.listed.iter().map(|(one, impact)| in_use(one, *impact))
+        self.listed.iter().map(Listed::in_use)
     }
 
     /// Of each impact the certificate that expires first, and the few whose renewal is due first.
     pub(crate) fn most_urgent(&self) -> Vec<CertificateInUse> {
         let mut urgent = Vec::new();
         for impact in [Impact::Logins, Impact::Customer, Impact::None] {
-            let alike = self.listed.iter().filter(|(_, other)| *other == impact);
-            let mut alike = Vec::from_iter(alike.map(|(one, _)| one));
-            urgent.extend(alike.first().map(|one| in_use(one, impact)));
-            alike.sort_by_key(|one| one.renew_by);
-            urgent.extend(alike.iter().take(MAX_URGENT).map(|one| in_use(one, impact)));
+            let mut alike =
+                Vec::from_iter(self.listed.iter().filter(|listed| listed.impact == impact));
+            urgent.extend(alike.first().map(|listed| listed.in_use()));
+            alike.sort_by_key(|listed| listed.certificate.renew_by);
+            urgent.extend(alike.into_iter().take(MAX_URGENT).map(Listed::in_use));
         }
         urgent
     }
@@ -114,20 +130,20 @@ impl CertificateSet {
             )
         });
         listed.dedup_by_key(|one| Arc::as_ptr(one));
-        let listed = Vec::from_iter(
-            listed
-                .iter()
-                .map(|one| (Arc::clone(one), self.impact(one, &site))),
-        );
+        let listed = Vec::from_iter(listed.iter().map(|one| Listed {
+            certificate: Arc::clone(one),
+            impact: self.impact(one, &site, now),
+            hidden: self.hiding_of(one, now).map(Box::new),
+        }));
 
         let count = self.survey.count;
         let others = listed
             .iter()
-            .filter(|(_, impact)| *impact != Impact::Customer);
+            .filter(|listed| listed.impact != Impact::Customer);
         let customers = count - others.count();
         let notable = || self.survey.notable.iter().flat_map(Entry::certificates);
         let overdue = notable()
-            .filter(|one| one.renew_by <= now && self.impact(one, &site) == Impact::Customer)
+            .filter(|one| one.renew_by <= now && self.impact(one, &site, now) == Impact::Customer)
             .count();
         let has_stalled = overdue >= MIN_STALLED && overdue * STALLED_ONE_IN >= customers;
         let dates = notable()
@@ -178,6 +194,7 @@ impl CertificateSet {
             if first.is_none_or(|first| one.expires < first) {
                 let last_of = |name| {
                     self.rivals(name)
+                        .filter(|rival| self.can_replace(rival, one))
                         .map(|rival| rival.expires)
                         .fold(one.expires, Wall::max)
                 };
@@ -188,9 +205,11 @@ impl CertificateSet {
     }
 
     /// The default certificate is the site's own, and so is any other for a name in `site`. The rest are customers'.
-    fn impact(&self, one: &Arc<ServerCertificate>, site: &BTreeSet<&str>) -> Impact {
+    fn impact(&self, one: &Arc<ServerCertificate>, site: &BTreeSet<&str>, now: Wall) -> Impact {
         let takes_over = |other: &Arc<ServerCertificate>| {
-            other.is_valid(one.expires) && other.kind.algorithm() == one.kind.algorithm()
+            // A leftover may have expired before the present certificate began.
+            let follows = other.is_valid(one.expires) || other.is_valid(one.expires.max(now));
+            follows && self.competes_with(other, one) && self.can_replace(other, one)
         };
         if one.names().next().is_some() && one.names().all(|name| self.rivals(name).any(takes_over))
         {
@@ -204,12 +223,12 @@ impl CertificateSet {
 
     /// Whether some client gets this certificate, since no other has superseded it.
     fn is_served(&self, one: &Arc<ServerCertificate>, now: Wall) -> bool {
-        // A client may understand only one type of key.
-        let is_alike =
-            |other: &&Arc<ServerCertificate>| other.kind.algorithm() == one.kind.algorithm();
+        let counts = |other: &&Arc<ServerCertificate>| {
+            self.competes_with(other, one) && self.can_replace(other, one)
+        };
         let of_names = one
             .names()
-            .filter_map(|name| best_of_name(self.rivals(name).filter(is_alike), now));
+            .filter_map(|name| self.winner(name, self.rivals(name).filter(counts), now));
         of_names
             .chain(best(self.fallbacks().iter(), now))
             .any(|chosen| Arc::ptr_eq(chosen, one))
@@ -222,7 +241,8 @@ impl CertificateSet {
         let expiring = self.iter().filter(|one| {
             one.renew_by <= now && (now..=later).contains(&one.expires) && self.is_served(one, now)
         });
-        let mut files = Vec::from_iter(expiring.map(|one| in_use(one, self.impact(one, &site))));
+        let mut files =
+            Vec::from_iter(expiring.map(|one| in_use(one, self.impact(one, &site, now))));
         files.sort_by_key(|file| file.expiry.expires);
         files
     }
@@ -280,6 +300,7 @@ fn in_use(one: &ServerCertificate, impact: Impact) -> CertificateInUse {
         },
         file: Some(one.place.file.to_path_buf()),
         servers: Vec::new(),
+        hidden: None,
     }
 }
 

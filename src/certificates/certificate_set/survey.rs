@@ -137,7 +137,11 @@ impl Survey {
 fn find_fallbacks(set: &CertificateSet, now: Wall) -> Vec<Arc<ServerCertificate>> {
     let mut counts = BTreeMap::<KeyKind, usize>::new();
     let preferred = set.preferred.iter().flat_map(|place| set.at(place));
-    let fallbacks = preferred.chain(set.iter()).filter(|one| {
+    let default = set.default_certificate(now);
+    let others = preferred
+        .chain(set.iter())
+        .filter(|&one| default.is_none_or(|default| !Arc::ptr_eq(one, default)));
+    let fallbacks = default.into_iter().chain(others).filter(|one| {
         let count = counts.entry(one.kind).or_default();
         let is_wanted = *count == 0 || (*count < FALLBACKS_OF_KIND && now < one.expires);
         *count += usize::from(is_wanted);

@@ -1,5 +1,5 @@
-use std::collections::HashSet;
 use std::path::Path;
+use std::sync::LazyLock;
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, CustomExtension, DnType, IsCa, KeyPair,
@@ -23,6 +23,13 @@ const Y2030: Wall = Wall(1_893_456_000);
 const ISSUER_URL: [u64; 9] = [1, 3, 6, 1, 5, 5, 7, 1, 1];
 
 type Issuer = CertifiedIssuer<'static, KeyPair>;
+
+/// The only root that the tests trust.
+static KNOWN: LazyLock<Issuer> = LazyLock::new(|| ca("known", 2040, None));
+
+fn roots() -> Roots {
+    Roots::new(vec![KNOWN.der().clone()])
+}
 
 fn params(name: &str, (from, until): (i32, i32)) -> CertificateParams {
     let mut params = CertificateParams::new([name.to_owned()]).unwrap();
@@ -61,7 +68,6 @@ fn content(file: &str, name: &str, years: (i32, i32)) -> Content {
 }
 
 fn renewed(before: &CertificateSet, contents: &[Content]) -> CertificateSet {
-    let roots = || HashSet::from(["CN=known".to_owned()]);
     let mut judge = ChainJudge::trusting(roots);
     let mut set = before.clone();
     for (source, content) in contents.iter().enumerate() {
@@ -300,6 +306,123 @@ fn an_unusual_field_hides_no_expiry() {
     assert!(said(&odd).contains("its dates cannot be read"));
 }
 
+/// A site that names the file `site` before a pattern, which finds all other files. Each comes in a round of its own.
+fn hoster(contents: &[Content]) -> CertificateSet {
+    let pairs = ["site", "/*"].map(|file| Certificate {
+        cert: file.into(),
+        key: file.into(),
+    });
+    let mut set = CertificateSet::new(&pairs);
+    let mut judge = ChainJudge::trusting(roots);
+    let mut contests = Contests::default();
+    for content in contents {
+        let place = Place {
+            source: usize::from(content.pair.cert != pairs[0].cert),
+            file: content.pair.cert.as_path().into(),
+        };
+        let one = judge.resident(&place, content.chain().unwrap());
+        contests.add(&set.update(place, 0, Ok(one), NOW).unwrap());
+        contests.decide(&set, &judge, Contests::AT_ONCE);
+        if set.needs_survey(NOW) {
+            set.use_survey(Survey::of(&set, NOW));
+        }
+    }
+    set
+}
+
+fn below(root: &Issuer, file: &str, name: &str) -> Content {
+    let middle = ca("middle", 2040, Some(root));
+    issued(
+        file,
+        &params(name, (2021, 2030)),
+        Some(&middle),
+        &middle.pem(),
+    )
+}
+
+fn file_for<'s>(set: &'s CertificateSet, server: &str) -> &'s str {
+    chosen(set, Some(server), NOW).place.file.to_str().unwrap()
+}
+
+#[test]
+fn what_a_pattern_finds_yields_to_a_certificate_with_verified_signatures() {
+    let name = "mail.a.example";
+    let self_signed = content("first", name, (2020, 2036));
+    let staging = below(&ca("staging", 2040, None), "first", name);
+    let forged = below(&ca("known", 2040, None), "first", name);
+    for first in [self_signed, staging, forged] {
+        for real in [name, "*.a.example"].map(|name| below(&KNOWN, "real", name)) {
+            for order in [[&first, &real], [&real, &first]] {
+                let set = hoster(&order.map(Content::clone));
+                assert_eq!(file_for(&set, name), "real");
+                assert_eq!(file_for(&set, "unknown.example"), "real");
+                let hidden = Vec::from_iter(set.hidden(NOW).map(|hidden| hidden.to_string()));
+                let expected = "certificate first: for mail.a.example it is hidden by real, which is from a CA";
+                assert!(
+                    matches!(&hidden[..], [only] if only.starts_with(expected)),
+                    "{hidden:?}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn only_contested_names_are_verified_and_only_once() {
+    let site = below(&KNOWN, "site", "mail.example");
+    let mut copy = site.clone();
+    copy.pair.cert = "copy".into();
+    let set = hoster(&[
+        site,
+        copy,
+        below(&KNOWN, "a", "a.example"),
+        below(&KNOWN, "a-0001", "a.example"),
+        below(&KNOWN, "b", "b.example"),
+    ]);
+    for one in set.iter() {
+        let is_verified = one.trust.load() == certificate::Trust::Verified;
+        assert_eq!(is_verified, one.names().eq(["a.example"]));
+        set.examine(one, &ChainJudge::trusting(roots), |_| {
+            panic!("verified again")
+        });
+    }
+    assert_eq!(file_for(&set, "a.example"), "a");
+    assert_eq!(set.hidden(NOW).count(), 1);
+}
+
+#[test]
+fn a_valid_file_before_the_pattern_keeps_the_sites_names_but_no_customers_subdomain() {
+    for (name, until, expected) in [
+        ("imap.example.org", 2030, "site"),
+        ("*.example.org", 2030, "site"),
+        ("*.example.org", 2021, "imap"),
+    ] {
+        let mut contents = vec![
+            content("site", name, (2020, until)),
+            below(&KNOWN, "imap", "imap.example.org"),
+        ];
+        let customers = (0..13).map(|number| format!("c{number}.example.org"));
+        contents.extend(customers.map(|name| content(&name, &name, (2020, 2030))));
+        let set = hoster(&contents);
+        assert_eq!(file_for(&set, "imap.example.org"), expected);
+        assert_eq!(file_for(&set, "c7.example.org"), "c7.example.org");
+    }
+}
+
+#[test]
+fn an_untrusted_file_neither_hides_an_expiry_nor_causes_an_outage() {
+    let name = "mail.a.example";
+    let set = hoster(&[
+        content("expired", name, (2010, 2020)),
+        content("lasting", name, (2021, 2036)),
+        below(&KNOWN, "real", name),
+    ]);
+    let impacts = Vec::from_iter(set.status(NOW).files().map(|file| file.impact));
+    assert_eq!(impacts[..2], [Impact::None, Impact::Logins]);
+    assert_eq!(set.expires(), Some(Y2030));
+    assert!(warnings(&set, Y2030).concat().contains("real: it expired"));
+}
+
 #[test]
 fn a_handful_of_names_beside_the_default_are_the_sites_own() {
     let own = |names: &str| {
@@ -332,7 +455,7 @@ fn a_handful_of_names_beside_the_default_are_the_sites_own() {
 fn an_amended_survey_gives_the_status_of_a_new_one() {
     const DAY: u64 = 24 * 3600;
     let chain = content("a", "a.example", (2020, 2030)).chain().unwrap();
-    let mut judge = ChainJudge::trusting(HashSet::new);
+    let mut judge = ChainJudge::trusting(Roots::none);
     let place = |number: u64| Place {
         source: 0,
         file: Path::new(&format!("{number:04}")).into(),

@@ -75,6 +75,15 @@ impl Key {
         }
     }
 
+    /// The key with its chain, for a thread that may wait for the disk. `None`: it cannot be loaded.
+    pub fn load_uncached(&self) -> Option<Arc<CertifiedKey>> {
+        match self {
+            Key::Resident(key) => Some(Arc::clone(key)),
+            Key::Stored(stored) => stored.load().ok(),
+            Key::Discarded => None,
+        }
+    }
+
     /// Why the key could not be loaded at its first use.
     pub fn failure(&self) -> Option<&LoadError> {
         match self {

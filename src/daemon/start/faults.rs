@@ -95,6 +95,7 @@ fn certificates(settings: &Config, warnings: &mut Vec<String>) -> Vec<Fault> {
     }
     let set = certificate_check::check(&settings.server_certificates(), Depth::Keys);
     warnings.extend(set.warnings(clock::wall()).iter().map(ToString::to_string));
+    warnings.extend(set.hidden(clock::wall()).map(|hidden| hidden.to_string()));
     certificate_faults(settings, &set)
 }
 

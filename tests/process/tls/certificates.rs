@@ -36,6 +36,37 @@ pub fn with_certificates(site: Site, live: &Path) -> Site {
 }
 
 #[test]
+fn the_sites_wildcard_hides_a_customers_file_and_both_commands_say_so() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = |name: &str| folder.path().join(name);
+    let wildcard = make(folder.path(), "*.example.org");
+    fs::rename(path("*.example.org"), path("site")).unwrap();
+    make(folder.path(), "imap.example.org");
+    let files = |file| format!("{:?}", ["site", "*"].map(|name| path(name).join(file)));
+    let stage = Stage::start(|site| {
+        lone(site)
+            .set("ssl_server_cert_file", &files("fullchain.pem"))
+            .set("ssl_server_key_file", &files("privkey.pem"))
+    });
+    assert!(
+        Client::connect(stage.imap)
+            .0
+            .start_tls("imap.example.org")
+            .1
+            == wildcard
+    );
+
+    let mut check = Command::new(PROGRAM);
+    check.args(["check", "-c"]).arg(stage.homing.site.config());
+    let list = stage.homing.site.admin_command(&["proxy", "certificates"]);
+    let hidden = format!("hidden by {}", path("site/fullchain.pem").display());
+    for (_, out, error) in [check, list].map(run) {
+        let said = out + &error;
+        assert_eq!(said.matches(&hidden).count(), 1, "{said}");
+    }
+}
+
+#[test]
 fn each_server_has_its_certificate_and_a_new_one_needs_no_signal() {
     let live = tempfile::tempdir().unwrap();
     let org = make(live.path(), "imap.example.org");

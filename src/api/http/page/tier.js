@@ -182,7 +182,8 @@ function showCertificates() {
     const left = it.has_unreadable_dates ? "unreadable dates" : `${number(days)} days`;
     const kind = it.impact === "none" ? "" : days < 0 ? "bad" : isOverdue ? "warn" : "good";
     const more = it.servers.length > 1 ? ` and ${it.servers.length - 1} more` : "";
-    const place = it.servers.length ? `${it.purpose} ${it.servers[0]}${more}, seen` : it.file;
+    const file = it.hidden_by ? `${it.file} (hidden by ${it.hidden_by})` : it.file;
+    const place = it.servers.length ? `${it.purpose} ${it.servers[0]}${more}, seen` : file;
     const where = it.proxies.length === tier.proxies.length ? "all proxies" : it.proxies.join(", ");
     return element("li", {},
       element("span", { className: `pill ${kind}`, textContent: days < 0 ? "expired" : left }),

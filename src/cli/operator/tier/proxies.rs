@@ -192,6 +192,9 @@ pub(crate) fn certificates(options: &TierOptions) -> Done {
 
 /// The file of a certificate, or the servers that show it.
 fn place(certificate: &CertificateRow) -> String {
+    if let Some(other) = &certificate.hidden_by {
+        return format!("{} (hidden by {other})", certificate.file);
+    }
     if certificate.servers.is_empty() {
         return certificate.file.clone();
     }
