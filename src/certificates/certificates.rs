@@ -13,6 +13,7 @@ use homing_settings::{Certificate, Config};
 use homing_tls::skim::{Outline, Skimmer};
 use parking_lot::RwLock;
 
+use crate::admission::{Admission, LeftOut};
 use crate::certificate_files::{CertificateFileError, Content, FEW};
 use crate::certificate_pattern::Pattern;
 use crate::certificate_set::{
@@ -42,6 +43,7 @@ pub struct Certificates {
     gone: BTreeSet<Place>,
     /// Files whose key has failed at its first use, until the scanner is told.
     rejected: BTreeSet<Stamp>,
+    admission: Admission,
     contests: Contests,
     round: Round,
     status: Arc<CertificateStatus>,
@@ -81,6 +83,7 @@ impl Certificates {
             digests: ahash::RandomState::with_seed(random::seed() as usize),
             gone: BTreeSet::new(),
             rejected: BTreeSet::new(),
+            admission: Admission::default(),
             contests: Contests::default(),
             round: Round::default(),
             status: Arc::default(),
@@ -90,6 +93,11 @@ impl Certificates {
     /// The certificates in use, which mail threads share.
     pub fn set(&self) -> &Arc<RwLock<CertificateSet>> {
         &self.set
+    }
+
+    /// The files that do not fit into memory, if there are any.
+    pub fn left_out(&self) -> Option<LeftOut> {
+        self.admission.left_out()
     }
 
     /// Waits for a round of the scanner's changes, and puts each in force as it comes.
@@ -114,10 +122,15 @@ impl Certificates {
                     }
                 }
                 Change::Gone { source, cert } => {
-                    self.gone.insert(Place {
+                    let place = Place {
                         source,
                         file: cert.into(),
-                    });
+                    };
+                    self.admission.forget(&place);
+                    // One that was left out takes no memory here either.
+                    if self.set.read().digest_at(&place).is_some() {
+                        self.gone.insert(place);
+                    }
                     self.round.has_changes = true;
                 }
             }
@@ -128,6 +141,7 @@ impl Certificates {
 
     /// Takes all files at once, as an older keeper sends them. Only those that have changed are parsed.
     pub fn replace_all(&mut self, contents: &[Content]) {
+        self.admission = Admission::default();
         self.gone = self.set.read().places().cloned().collect();
         self.round.has_changes = true;
         for (index, content) in contents.iter().enumerate() {
@@ -155,12 +169,18 @@ impl Certificates {
             file: content.pair.cert.as_path().into(),
         };
         self.gone.remove(&place);
+        self.round.has_changes |= self.admission.forget(&place);
         let digest = self.digests.hash_one(&content.files);
         let known = self.set.read().digest_at(&place);
         if known == Some(digest) {
             return self.set.read().error_at(&place).is_none();
         }
         let old = known.and_then(|_| self.set.read().at(&place).next().cloned());
+        let size = content.files.as_ref().map_or(0, |(cert, _)| cert.len());
+        if content.found && !self.admission.admits(&place, size, old.is_some()) {
+            self.round.has_changes = true;
+            return false;
+        }
         let read = self.parse(&place, old.as_deref(), stamp, content);
         let is_usable = read.is_ok();
         self.round.note(&place, is_usable);
@@ -246,7 +266,14 @@ impl Certificates {
         self.settle(now);
         let round = take(&mut self.round);
         let set = self.set.read();
-        let status = set.status(now);
+        let mut status = set.status(now);
+        self.admission.end_round();
+        status.left_out = self.left_out();
+        if let Some(left_out) = status.left_out
+            && status.left_out != self.status.left_out
+        {
+            tracing::error!("ssl_server_cert_file: {left_out}");
+        }
         round.log_failures(&set);
         if let Some(default) = set.fallbacks().first().filter(|_| round.has_changes) {
             if let Some(defaults) = &mut self.defaults {

@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 use homing_core::Wall;
 use homing_core::availability::{CertificateDefect, CertificateWarning};
+use homing_mail::Secret;
+use homing_os::memory;
 use homing_settings::{CertificateDemand, Config};
 use homing_tls::chain::CertificateFacts;
 use homing_tls::client_chain::{ClientTrust, Crl};
@@ -32,6 +34,8 @@ const CA_FILE: &str = "ssl_server_ca_file";
 const CRL_FILE: &str = "ssl_server_crl_file";
 /// Longest file. The CRL of a large CA has several megabytes.
 const MAX_FILE: usize = 64 << 20;
+/// Memory for each byte of a file while it is parsed: three copies, and 64 bytes for an entry of 22 in a CRL.
+const MEMORY_PER_BYTE: u64 = 6;
 /// The first byte of a CRL in DER.
 const SEQUENCE: u8 = 0x30;
 /// A file with more CAs than this is a general bundle, most of which no client uses.
@@ -102,8 +106,17 @@ fn usable(key: &'static str, file: &Path, crls: Vec<CrlDer>) -> Result<Vec<Crl>,
     parsed.ok_or_else(|| SetupError::file(key, file, what))
 }
 
+fn read_if_it_fits(key: &'static str, file: &Path) -> Result<Secret, SetupError> {
+    let size = file.metadata().map_or(0, |about| about.len());
+    if size <= MAX_FILE as u64 {
+        memory::check_room(size * MEMORY_PER_BYTE)
+            .map_err(|shortage| SetupError::file(key, file, format!("it {shortage}")))?;
+    }
+    read_bytes(file, MAX_FILE).map_err(|why| SetupError::file(key, file, why))
+}
+
 fn read_crl_file(file: &Path) -> Result<Vec<Crl>, SetupError> {
-    let bytes = read_bytes(file, MAX_FILE).map_err(|why| SetupError::file(CRL_FILE, file, why))?;
+    let bytes = read_if_it_fits(CRL_FILE, file)?;
     let crls = match bytes.first() {
         Some(&SEQUENCE) => vec![bytes.to_vec().into()],
         _ => pem_crls(CRL_FILE, file, &bytes)?,
@@ -153,8 +166,7 @@ impl ClientAuthorities {
             .ok_or(SetupError::NoClientAuthority)?;
         let fault =
             |what: &dyn std::fmt::Display| SetupError::file(CA_FILE, file, what.to_string());
-        let bytes =
-            read_bytes(file, MAX_FILE).map_err(|why| SetupError::file(CA_FILE, file, why))?;
+        let bytes = read_if_it_fits(CA_FILE, file)?;
         let cas = pem::certificates(&bytes).map_err(|why| fault(&why))?;
         let mut crls = Vec::new();
         let mut crl_files = Vec::new();

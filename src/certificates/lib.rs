@@ -8,6 +8,7 @@
 //! | `certificate_pattern` | paths with `*`, and the search for their files |
 //! | `certificate_check` | reads them all, for `homing check` |
 //! | `scanner` | notices which files have changed |
+//! | `admission` | leaves out what does not fit below a cap on memory |
 //! | `pace` | lets sessions use the CPU during work on all certificates |
 //! | `keys` | keys that are loaded at their first use |
 //! | `resolver` | gives a handshake its certificate |
@@ -18,6 +19,7 @@
 //! | `watch` | the list of all certificates in use, also those of other layers |
 //! | `tickets` | the keys of session tickets |
 
+pub mod admission;
 pub mod certificate_check;
 pub mod certificate_files;
 pub mod certificate_pattern;

@@ -37,6 +37,7 @@
 //! | [`penalty`] | how late wrong passwords are answered |
 //! | [`attacks`] | which accounts are under a brute force attack |
 //! | `generations` | the tables of these two, which forget by age and by size |
+//! | `growth` | lets large lists grow in small steps |
 //! | [`proxy_protocol`] | how a load balancer names its client |
 //! | [`trace`] | what `homing user trace` shows of a dialogue |
 //! | [`log`] | the lines that Dovecot's login processes would log |
@@ -80,6 +81,7 @@ pub mod unnamed_proxy;
 pub mod user_map;
 
 mod generations;
+mod growth;
 mod imap;
 mod input;
 mod managesieve;

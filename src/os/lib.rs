@@ -10,6 +10,7 @@
 //! | [`program`] | runs an operator's program with a time limit |
 //! | [`files`] | replaces a file atomically, and notices that one has changed |
 //! | [`store`] | the state folder: all files that a process leaves for the next one |
+//! | [`memory`] | the caps on memory, and whether a large load fits below them |
 //! | [`container`] | the mounts of a container |
 //! | [`release`] | version and commit of the program |
 //! | [`random`], [`wiping_allocator`], `say` | single calls of the system, and the log |
@@ -30,6 +31,7 @@ pub mod files;
 pub mod io;
 pub mod known_names;
 pub mod mailbox;
+pub mod memory;
 pub mod metrics;
 pub mod pause;
 pub mod privileges;

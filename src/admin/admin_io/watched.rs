@@ -80,6 +80,13 @@ fn certificates(tls: &TlsStatus) -> Vec<WatchedCertificate> {
         .chain(in_use.iter().flat_map(of_expiry))
         .filter(has_room)
         .chain(stalled_renewals(&for_clients))
+        .chain(for_clients.left_out.map(|left_out| {
+            defective(
+                CertificateUse::Internal,
+                "ssl_server_cert_file".to_owned(),
+                left_out.to_string(),
+            )
+        }))
         .chain(tls.scanner_fault.load().map(|fault| {
             defective(
                 CertificateUse::Internal,

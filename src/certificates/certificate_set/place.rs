@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// Where a certificate comes from. Of two that fit a client, the one that sorts first is served.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Place {
     /// The index of the pair in the settings.
     pub source: usize,

@@ -10,6 +10,7 @@ use homing_tls::expiry::{Expiry, MAX_NAMES};
 
 use super::survey::MAX_LISTED;
 use super::{CertificateSet, Entry, HiddenCertificate, ServerCertificate, best, date};
+use crate::admission::LeftOut;
 use crate::certificate_files::FEW;
 use crate::watch::{CertificateInUse, Impact, Purpose};
 
@@ -37,6 +38,8 @@ pub struct CertificateStatus {
     pub stalled_renewals: Option<usize>,
     /// A file of the site's own whose good certificate only this process still has, and what is wrong with it.
     pub unusable_renewal: Option<(PathBuf, String)>,
+    /// The files that do not fit into memory, if there are any.
+    pub left_out: Option<LeftOut>,
     pub(crate) count: usize,
     /// All warnings, also those beyond [`MAX_WARNINGS`].
     pub(crate) warning_count: usize,
@@ -156,6 +159,7 @@ impl CertificateSet {
             stalled_renewals: has_stalled.then_some(overdue),
             unusable_renewal: unusable_renewal
                 .map(|(old, why)| (old.place.file.to_path_buf(), why)),
+            left_out: None,
             count,
             warning_count,
             valid_until: dates.filter(|&date| date > now).min(),

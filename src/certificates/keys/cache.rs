@@ -3,7 +3,11 @@
 use std::collections::VecDeque;
 use std::net::IpAddr;
 
-/// Most loaded keys. One of RSA-4096 takes about 15 KB with its chain.
+/// Bytes of a loaded key of RSA-4096 with its chain.
+const KEY_MEMORY: u64 = 16 * 1024;
+/// Keys that stay loaded however short memory is.
+const MIN_CAPACITY: usize = 16;
+/// Most loaded keys.
 const CAPACITY: usize = 4096;
 /// Most keys of others that one network can displace.
 const SHARE: usize = 64;
@@ -17,9 +21,18 @@ impl<T> Cache<T> {
     }
 
     /// `take_use` says whether an entry was used since it was last asked. Such an entry is spared once.
-    pub fn insert(&mut self, network: IpAddr, entry: T, take_use: impl Fn(&T) -> bool) {
-        if self.0.len() >= CAPACITY {
-            self.evict(network, take_use);
+    ///
+    /// `spare`: the bytes that a cap on memory leaves. The cache shrinks to a third of that, since sessions need them more.
+    pub fn insert(
+        &mut self,
+        network: IpAddr,
+        entry: T,
+        spare: Option<u64>,
+        take_use: impl Fn(&T) -> bool,
+    ) {
+        let fitting = spare.map_or(CAPACITY, |bytes| (bytes / 3 / KEY_MEMORY) as usize);
+        while self.0.len() >= fitting.clamp(MIN_CAPACITY, CAPACITY) {
+            self.evict(network, &take_use);
         }
         self.0.push_back((network, entry));
     }
@@ -40,12 +53,23 @@ impl<T> Cache<T> {
 }
 
 #[test]
+fn the_cache_shrinks_and_grows_with_the_spare_memory() {
+    let mut cache = Cache::new();
+    for (mebibytes, expected) in [(6, 128), (3, 64), (0, MIN_CAPACITY), (6, 128)] {
+        for key in 0..200 {
+            cache.insert([192, 0, 2, 1].into(), key, Some(mebibytes << 20), |_| false);
+        }
+        assert_eq!(cache.0.len(), expected);
+    }
+}
+
+#[test]
 fn a_walk_through_names_displaces_only_its_share_and_no_key_in_use() {
     let [stranger, customer] = [1, 2].map(|host| IpAddr::from([192, 0, 2, host]));
     let mut cache = Cache::new();
     for key in 0..CAPACITY + 3 * SHARE {
         let network = if key < CAPACITY { customer } else { stranger };
-        cache.insert(network, key, |&key| key == 0);
+        cache.insert(network, key, None, |&key| key == 0);
     }
     assert_eq!(cache.0.len(), CAPACITY);
     assert_eq!(

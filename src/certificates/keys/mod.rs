@@ -19,6 +19,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock, Weak};
 
+use homing_os::memory::{MemoryCaps, Room};
 use homing_os::metrics::Counter;
 use homing_os::threads::{self, Cpus};
 use homing_os::wiping_allocator::wipe_freed_memory;
@@ -192,6 +193,7 @@ pub(super) struct KeyStore {
     queue: Mutex<FairQueue<Weak<KeyRequest>>>,
     has_work: Condvar,
     cache: Mutex<Cache<(Arc<StoredKey>, Arc<CertifiedKey>)>>,
+    caps: MemoryCaps,
     failures: Mutex<Vec<Stamp>>,
 }
 
@@ -203,6 +205,7 @@ impl KeyStore {
             queue: Mutex::new(FairQueue::new()),
             has_work: Condvar::new(),
             cache: Mutex::new(Cache::new()),
+            caps: MemoryCaps::own(),
             failures: Mutex::default(),
         });
         for _ in 0..(threads::usable() / 2).clamp(1, MAX_THREADS) {
@@ -255,9 +258,12 @@ impl KeyStore {
             Ok(key) => {
                 *stored.usage().loaded.lock() = Arc::downgrade(&key);
                 let entry = (Arc::clone(stored), Arc::clone(&key));
-                self.cache.lock().insert(network, entry, |(other, _)| {
-                    other.usage().was_used.swap(false, Relaxed)
-                });
+                let spare = self.caps.room().map(Room::spare);
+                self.cache
+                    .lock()
+                    .insert(network, entry, spare, |(other, _)| {
+                        other.usage().was_used.swap(false, Relaxed)
+                    });
                 Some(key)
             }
             Err(error) => {

@@ -12,6 +12,7 @@ use super::refused::RefusedMap;
 use super::{RefusalCause, UserMapError, known_tags};
 use homing_mail::name::Rules;
 use homing_mail::user_map::{KnownTags, MapParser, MapTable};
+use homing_os::memory::{self, MemoryCaps};
 use homing_os::random;
 use homing_os::threads::{self, Cpus};
 use homing_settings::Config;
@@ -120,20 +121,47 @@ pub(super) fn rules(config: &Config, path: &Path) -> Result<Rules, UserMapError>
     homing_settings::files::names(config).map_err(|cause| UserMapError::new(path.display(), cause))
 }
 
-fn parse(file: &File, mut parser: MapParser) -> Result<MapTable, RefusalCause> {
+fn parse(file: &File, parser: MapParser) -> Result<MapTable, RefusalCause> {
+    let size = file.metadata()?.len();
     let mut input = BufReader::with_capacity(PIECE, file);
-    if text::is_utf16(input.fill_buf()?) {
-        if file.metadata()?.len() > MAX_UTF16 {
-            return Err(RefusalCause::LargeUtf16);
-        }
-        let mut bytes = Vec::new();
-        input.read_to_end(&mut bytes)?;
-        parser.push(&text::utf8(&bytes)?)?;
+    if !text::is_utf16(input.fill_buf()?) {
+        return parse_utf8(input, size, parser);
     }
+    if size > MAX_UTF16 {
+        return Err(RefusalCause::LargeUtf16);
+    }
+    // Two bytes become up to three.
+    memory::check_room(size + size / 2 * 3)?;
+    let mut bytes = Vec::new();
+    input.read_to_end(&mut bytes)?;
+    let text = text::utf8(&bytes)?;
+    parse_utf8(
+        BufReader::with_capacity(PIECE, &*text),
+        text.len() as u64,
+        parser,
+    )
+}
+
+/// Stops before the table outgrows a cap on memory. The error then estimates the need of all `size` bytes.
+fn parse_utf8(
+    mut input: impl BufRead,
+    size: u64,
+    mut parser: MapParser,
+) -> Result<MapTable, RefusalCause> {
+    let room = MemoryCaps::own().room();
+    let mut parsed = 0;
     while let piece @ [_, ..] = input.fill_buf()? {
         parser.push(piece)?;
         let length = piece.len();
         input.consume(length);
+        parsed += length as u64;
+        let taken = parser.memory() as u64;
+        if let Some(room) = room
+            && !room.fits(taken)
+        {
+            let needed = taken.saturating_mul(size) / parsed;
+            return Err(room.shortage(needed).into());
+        }
     }
     Ok(parser.finish()?)
 }

@@ -35,6 +35,7 @@ use connection::SocketmapConnection;
 use homing_core::homes::{MissingRecords, Unsupported};
 use homing_core::snapshot::Snapshot;
 use homing_mail::user_map::{KnownTags, MapChanges, MapFault, MovedUser};
+use homing_os::memory::MemoryShortage;
 use homing_settings::Config;
 use homing_settings::files::SetupError;
 use homing_settings::user_map::UserMapSource;
@@ -60,6 +61,8 @@ enum RefusalCause {
     Changing,
     #[error("it is too large for UTF-16: save it as UTF-8")]
     LargeUtf16,
+    #[error("it {0}")]
+    Memory(#[from] MemoryShortage),
     #[error(transparent)]
     Utf16(#[from] BrokenUtf16),
     #[error(transparent)]

@@ -25,14 +25,20 @@ use homing_cluster::state;
 use homing_cluster::user_map::MapFile;
 use homing_core::Wall;
 use homing_os::clock;
+use homing_os::memory::{self, MemoryCaps};
 use homing_os::privileges::{self, Account, PrivilegeError};
 use homing_os::store::Store;
 use homing_proxy as proxy;
+use homing_proxy::session_limit::ProcessLimits;
 use homing_settings::mail::{asks_dovecot, serves_mail, serves_only_mail};
 use homing_settings::{Config, FlushUri, Listener};
 
 /// How long the keeper may take to answer a question about certificates. No client waits for that.
 const KEEPER_ANSWER_MS: u16 = 20_000;
+/// Bytes that a mail proxy reserves after its large files are loaded. Most are the stacks of some fifteen threads.
+const THREAD_MEMORY: u64 = 38 << 20;
+/// Bytes that each serving core adds to that: a stack, and its receive buffers.
+const CORE_MEMORY: u64 = 4 << 20;
 
 /// One fault, in a sentence that names the setting.
 #[derive(Debug)]
@@ -143,13 +149,37 @@ pub(super) fn load_certificates(
             "ssl_server_cert_file: the keeper process cannot read the files: {error}"
         ))
     })?;
+    if let Some(left_out) = loader.certificates.left_out() {
+        return Err(Refused::environment(format!(
+            "ssl_server_cert_file: {left_out}"
+        )));
+    }
     if is_current {
         loader.certificates.settle(clock::wall());
         check(&loader.certificates.set().read())?;
     }
     loader.certificates.conclude();
     homing_os::wiping_allocator::release_free_memory();
+    check_room_for_threads(settings)?;
     Ok(Some(loader))
+}
+
+/// Large files are loaded before most threads start, and may have taken their room below `LimitDATA=`.
+fn check_room_for_threads(settings: &Config) -> Result<(), Refused> {
+    let Some(room) = MemoryCaps::own()
+        .data_room()
+        .filter(|_| serves_mail(settings))
+    else {
+        return Ok(());
+    };
+    let needed = THREAD_MEMORY + CORE_MEMORY * ProcessLimits::own().cores(settings) as u64;
+    if needed <= room.free() {
+        return Ok(());
+    }
+    let shortage = room.shortage(needed);
+    Err(Refused::environment(format!(
+        "with its files loaded, the start {shortage}"
+    )))
 }
 
 fn certificate_faults(settings: &Config, set: &CertificateSet) -> Vec<Fault> {
@@ -168,6 +198,11 @@ fn certificate_faults(settings: &Config, set: &CertificateSet) -> Vec<Fault> {
 /// All faults, those that end a start first, and the warnings for `homing check`: bad certificates and CRLs, and
 /// aliases without effect. A running process logs those itself.
 pub fn find(subject: &Subject<'_>) -> (Vec<Fault>, Vec<String>) {
+    find_with_limit(subject, usize::MAX)
+}
+
+/// An export may have millions of aliases without effect, whose warnings take more memory than the file.
+fn find_with_limit(subject: &Subject<'_>, max_alias_warnings: usize) -> (Vec<Fault>, Vec<String>) {
     let mut warnings = Vec::new();
     let mut faults = Vec::new();
     if subject.to_make.is_some() && subject.settings.listeners.is_empty() {
@@ -199,7 +234,7 @@ pub fn find(subject: &Subject<'_>) -> (Vec<Fault>, Vec<String>) {
             .flatten()
             .map(Fault::ending),
     );
-    let mut as_user = || files(subject, &mut warnings);
+    let mut as_user = || files(subject, max_alias_warnings, &mut warnings);
     let found = match subject.who {
         None => Ok(as_user()),
         Some(who) => who.borrowed(as_user),
@@ -215,7 +250,12 @@ pub fn find(subject: &Subject<'_>) -> (Vec<Fault>, Vec<String>) {
 /// For a start: the file of `user_map`. The process is by now whom it will be at a reload.
 pub(super) fn map_file(settings: &Config) -> Result<Option<MapFile>, Refused> {
     let read = MapFile::of(settings);
-    read.map_err(|error| Refused::config(by_whom(error.to_string(), &error, settings, true)))
+    let file =
+        read.map_err(|error| Refused::config(by_whom(error.to_string(), &error, settings, true)))?;
+    if file.is_some() {
+        check_room_for_threads(settings)?;
+    }
+    Ok(file)
 }
 
 /// For `homing check`: a sentence about `user_map`, if there is one. It is read as `who` will read it.
@@ -257,7 +297,9 @@ fn by_whom(
 /// # Errors
 /// The first fault that ends it.
 pub fn report(subject: &Subject<'_>) -> Result<(), Refused> {
-    for Fault { sentence, ends } in find(subject).0 {
+    // Each kind of start reads its large files here first.
+    memory::unmap_large_blocks();
+    for Fault { sentence, ends } in find_with_limit(subject, 0).0 {
         match ends {
             Some(exit) => return Err(Refused { exit, sentence }),
             None => tracing::warn!("{sentence}"),
@@ -286,7 +328,11 @@ fn place(listener: &Listener) -> Option<Fault> {
 }
 
 /// What the user who runs must be able to use.
-fn files(subject: &Subject<'_>, warnings: &mut Vec<String>) -> Vec<Fault> {
+fn files(
+    subject: &Subject<'_>,
+    max_alias_warnings: usize,
+    warnings: &mut Vec<String>,
+) -> Vec<Fault> {
     let settings = subject.settings;
     let by_whom = |error: Box<dyn Error>| {
         by_whom(error.to_string(), &*error, settings, subject.who.is_some())
@@ -295,7 +341,11 @@ fn files(subject: &Subject<'_>, warnings: &mut Vec<String>) -> Vec<Fault> {
         ring::certificates(settings).err().map(Box::from),
         HttpCredentials::load(settings).err().map(Box::from),
         proxy::config::names(settings)
-            .map(|names| warnings.extend(proxy::config::alias_warnings(settings, &names)))
+            .map(|names| {
+                warnings.extend(
+                    proxy::config::alias_warnings(settings, &names).take(max_alias_warnings),
+                )
+            })
             .err()
             .map(Box::from),
         proxy::config::check_ticket_secrets(settings)

@@ -1,10 +1,9 @@
 //! Names that lead to another mailbox, from a file.
 
-use std::collections::BTreeMap;
-
 use homing_wire::text::in_quotes;
 
 use super::Rules;
+use super::alias_table::{Alias, AliasTable};
 
 /// Most aliases in a chain, from one to the next. Longer ones are taken for a circle.
 const LONGEST: usize = 16;
@@ -41,11 +40,17 @@ enum FaultKind {
     Same,
 }
 
+impl FaultKind {
+    fn at(self, line: usize) -> AliasLineFault {
+        AliasLineFault { line, kind: self }
+    }
+}
+
 /// The aliases of a site. All names are as [`Rules::mailbox`] makes them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Aliases {
     /// The target of each alias, by [`folded`]. `@example.org` stands for all names of a domain.
-    targets: BTreeMap<Box<[u8]>, Box<[u8]>>,
+    targets: AliasTable,
     ignored: Vec<AliasLineFault>,
     digest: u64,
 }
@@ -57,34 +62,26 @@ impl Aliases {
     /// # Errors
     /// Which line is wrong, and what would be right.
     pub fn parse(text: &str, rules: &Rules) -> Result<Aliases, AliasLineFault> {
-        let (mut aliases, mut taken) = (Aliases::default(), Vec::new());
-        for (line, text) in entries(text) {
-            let fault = |kind| AliasLineFault { line, kind };
-            match aliases.add(&text, rules) {
-                Ok(alias) => taken.push((line, alias)),
-                Err(
-                    kind @ (FaultKind::NoMailbox
-                    | FaultKind::Pattern
-                    | FaultKind::Detail
-                    | FaultKind::Repeated),
-                ) => aliases.ignored.push(fault(kind)),
-                Err(kind) => return Err(fault(kind)),
-            }
-        }
-        for (line, alias) in taken {
-            let fault = |kind| AliasLineFault { line, kind };
-            // A name that leads to itself may join capitals outside ASCII, or be exempt from its domain's alias.
-            let is_same = aliases.next(&alias).is_none() && alias.is_ascii();
-            if is_same && (alias.starts_with(b"@") || aliases.by_domain(&alias).is_none()) {
-                aliases.ignored.push(fault(FaultKind::Same));
-            }
-            aliases
-                .walk(alias, LONGEST)
-                .ok_or(fault(FaultKind::Circle))?;
-        }
-        aliases.ignored.sort_by_key(|it| it.line);
+        let size = TableSize::of(text, rules);
+        let mut aliases = Aliases {
+            targets: AliasTable::with_capacity(size.lines, size.bytes),
+            ignored: Vec::with_capacity(size.lines),
+            digest: 0,
+        };
+        let read = aliases.add_all(text, rules);
+        // A conflict is in an earlier line than the one that has ended the reading.
+        aliases.drop_repeated().and(read)?;
+        aliases.check_chains()?;
+        aliases.ignored.sort_unstable_by_key(|fault| fault.line);
+        aliases.ignored.shrink_to_fit();
         aliases.digest = aliases.compute_digest();
         Ok(aliases)
+    }
+
+    /// The bytes that [`Aliases::parse`] allocates for this text.
+    pub fn memory_for(text: &str, rules: &Rules) -> usize {
+        let size = TableSize::of(text, rules);
+        size.bytes + size.lines * (AliasTable::OVERHEAD + size_of::<AliasLineFault>())
     }
 
     /// Equal for files that differ only in order, comments or notation. 0 without aliases.
@@ -96,7 +93,7 @@ impl Aliases {
     fn compute_digest(&self) -> u64 {
         const BASIS: u64 = 0xcbf2_9ce4_8422_2325;
         const PRIME: u64 = 0x0100_0000_01b3;
-        let hashes = self.targets.iter().map(|(alias, target)| {
+        let hashes = self.targets.pairs().map(|(alias, target)| {
             let bytes = alias.iter().chain(b" ").chain(target).chain(b"\n");
             bytes.fold(BASIS, |hash, &byte| {
                 (hash ^ u64::from(byte)).wrapping_mul(PRIME)
@@ -105,9 +102,22 @@ impl Aliases {
         hashes.fold(0, |digest, hash| (digest ^ hash).wrapping_mul(PRIME))
     }
 
-    /// Takes one line, and returns its alias.
-    fn add(&mut self, line: &str, rules: &Rules) -> Result<Vec<u8>, FaultKind> {
-        let (alias, target) = pair(line)?;
+    /// Takes the lines up to the first that is wrong by itself.
+    fn add_all(&mut self, text: &str, rules: &Rules) -> Result<(), AliasLineFault> {
+        for (line, text) in entries(text) {
+            match self.add(line, &text, rules) {
+                Ok(()) => {}
+                Err(kind @ (FaultKind::NoMailbox | FaultKind::Pattern | FaultKind::Detail)) => {
+                    self.ignored.push(kind.at(line))
+                }
+                Err(kind) => return Err(kind.at(line)),
+            }
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, line: usize, text: &str, rules: &Rules) -> Result<(), FaultKind> {
+        let (alias, target) = pair(text)?;
         let is_domain = alias.starts_with('@');
         if alias.starts_with('/') || alias.contains('*') {
             return Err(FaultKind::Pattern);
@@ -122,14 +132,42 @@ impl Aliases {
             true => name.to_ascii_lowercase().into_bytes(),
             false => rules.plain(name.as_bytes()),
         });
-        match self
-            .targets
-            .insert(folded(&alias).into(), target.clone().into())
-        {
-            Some(before) if *before == *target => Err(FaultKind::Repeated),
-            Some(_) => Err(FaultKind::Conflict),
-            None => Ok(alias),
+        self.targets.push(Alias {
+            line,
+            name: &folded(&alias),
+            target: &target,
+        });
+        Ok(())
+    }
+
+    fn drop_repeated(&mut self) -> Result<(), AliasLineFault> {
+        let mut conflict = None;
+        self.targets.sort(|first, later| {
+            if first.target == later.target {
+                self.ignored.push(FaultKind::Repeated.at(later.line));
+            } else if conflict.is_none_or(|line| later.line < line) {
+                conflict = Some(later.line);
+            }
+        });
+        conflict.map_or(Ok(()), |line| Err(FaultKind::Conflict.at(line)))
+    }
+
+    /// Notes the aliases that lead nowhere else, and rejects the first that leads too far.
+    fn check_chains(&mut self) -> Result<(), AliasLineFault> {
+        let mut circle = None;
+        for Alias { line, name, target } in self.targets.iter() {
+            // A name that leads to itself may join capitals outside ASCII, or be exempt from its domain's alias.
+            let is_same = name == target && name.is_ascii();
+            if is_same && (name.starts_with(b"@") || self.by_domain(name).is_none()) {
+                self.ignored.push(FaultKind::Same.at(line));
+            }
+            if circle.is_none_or(|first| line < first)
+                && self.walk(target.to_vec(), LONGEST - 1).is_none()
+            {
+                circle = Some(line);
+            }
         }
+        circle.map_or(Ok(()), |line| Err(FaultKind::Circle.at(line)))
     }
 
     /// The lines that have no effect, in their order.
@@ -144,7 +182,7 @@ impl Aliases {
 
     /// The domains that are aliases, each with its `@`.
     pub(super) fn domains(&self) -> impl Iterator<Item = &[u8]> {
-        let aliases = self.targets.keys().map(|alias| &**alias);
+        let aliases = self.targets.iter().map(|alias| alias.name);
         aliases.filter(|alias| alias.starts_with(b"@"))
     }
 
@@ -173,7 +211,7 @@ impl Aliases {
     fn next(&self, name: &[u8]) -> Option<Vec<u8>> {
         let own = self
             .targets
-            .get(&*folded(name))
+            .get(&folded(name))
             .map(|target| target.to_vec());
         let target = own.or_else(|| self.by_domain(name))?;
         Some(target).filter(|target| target != name)
@@ -181,30 +219,54 @@ impl Aliases {
 
     fn by_domain(&self, name: &[u8]) -> Option<Vec<u8>> {
         let at = name.iter().rposition(|&byte| byte == b'@')?;
-        let domain = self.targets.get(&*folded(&name[at..]))?;
+        let domain = self.targets.get(&folded(&name[at..]))?;
         Some([&name[..at], domain].concat())
     }
 }
 
 /// The lines that are not empty, without comments, and with their numbers. An indented line continues one that has no
 /// mailbox yet.
-fn entries(text: &str) -> Vec<(usize, String)> {
-    let mut entries: Vec<(usize, String)> = Vec::new();
-    for (at, line) in text.lines().enumerate() {
+fn entries(text: &str) -> impl Iterator<Item = (usize, String)> {
+    let mut lines = filled_lines(text).peekable();
+    std::iter::from_fn(move || {
+        let (number, first) = lines.next()?;
+        let mut entry = first.trim_start().to_owned();
+        while let Some((_, rest)) = lines.next_if(|(_, next)| {
+            next.starts_with([' ', '\t']) && pair(&entry) == Err(FaultKind::NoPair)
+        }) {
+            entry.push_str(rest);
+        }
+        Some((number, entry))
+    })
+}
+
+fn filled_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    text.lines().enumerate().filter_map(|(index, line)| {
         // Files of Windows that were joined have a byte order mark in the middle.
         let line = line.trim_start_matches('\u{feff}');
         let line = line.split('#').next().unwrap_or_default().trim_end();
-        match entries.last_mut() {
-            _ if line.is_empty() => {}
-            Some((_, open))
-                if line.starts_with([' ', '\t']) && pair(open) == Err(FaultKind::NoPair) =>
-            {
-                open.push_str(line);
-            }
-            _ => entries.push((at + 1, line.trim_start().to_owned())),
+        (!line.is_empty()).then_some((index + 1, line))
+    })
+}
+
+/// What the table of a file must have room for.
+#[derive(Default)]
+struct TableSize {
+    lines: usize,
+    /// All names, with the default domain where they have none.
+    bytes: usize,
+}
+
+impl TableSize {
+    fn of(text: &str, rules: &Rules) -> TableSize {
+        let mut size = TableSize::default();
+        for (_, line) in filled_lines(text) {
+            let bare_names = 2 - line.matches('@').take(2).count();
+            size.lines += 1;
+            size.bytes += line.len() + bare_names * (1 + rules.default_domain.len());
         }
+        size
     }
-    entries
 }
 
 /// The alias and the mailbox of a line. A name may have a colon if a blank separates the two.
@@ -282,7 +344,7 @@ mod tests {
                     webmaster: postmaster\n\
                     ben ben\n";
         let aliases = Aliases::parse(text, &rules()).unwrap();
-        assert_eq!(aliases.targets.len(), 7);
+        assert_eq!(aliases.targets.iter().count(), 7);
         for (name, mailbox) in [
             ("sales@example.org", "ann@example.org"),
             ("info@old.example", "ben@example.org"),

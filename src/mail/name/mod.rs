@@ -7,6 +7,7 @@ use crate::sasl::Credentials;
 use crate::text::without_blanks;
 
 mod alias;
+mod alias_table;
 #[cfg(test)]
 mod backend_tests;
 mod history;

@@ -9,6 +9,7 @@ use std::mem::take;
 use super::line::Columns;
 use super::table::{MapTable, MapTag, key};
 use super::{KnownTags, LineFault, MapFault};
+use crate::growth::{grown_size, reserve_sparingly};
 use crate::name::{Rules, home_key};
 
 /// Longest line, with its comment. A file that is no text has longer ones.
@@ -72,6 +73,11 @@ impl MapParser {
         Ok(())
     }
 
+    /// The most bytes that the lines so far take until [`MapParser::finish`] returns.
+    pub fn memory(&self) -> usize {
+        self.table.memory(self.entry_lines.len()) + grown_size(&self.entry_lines)
+    }
+
     /// The file has ended.
     ///
     /// # Errors
@@ -124,6 +130,7 @@ impl MapParser {
         let own_domain = name.starts_with(b"@").then(|| home_key(name).into_owned());
         for key in own_domain.iter().filter(|it| **it != key).chain([&key]) {
             self.table.append(key, tag)?;
+            reserve_sparingly(&mut self.entry_lines, 1);
             self.entry_lines.push(self.number);
         }
         Ok(Some(tag))

@@ -6,6 +6,7 @@ use homing_wire::home::{GROUPS, MapLine};
 use siphasher::sip::SipHasher13;
 
 use super::{EVERYBODY, KnownTags, LineFault, MapFault, REQUIRE_RECORDS, domain, written};
+use crate::growth::{grown_size, reserve_sparingly};
 use crate::name::{Rules, home_key};
 use crate::text::shown;
 
@@ -83,6 +84,10 @@ fn mix(value: u64) -> u64 {
     const ODD: u64 = 0x9e37_79b9_7f4a_7c15;
     let value = (value ^ value >> 32).wrapping_mul(ODD);
     (value ^ value >> 29).wrapping_mul(ODD)
+}
+
+fn slots_for(entries: usize) -> usize {
+    entries + entries / 2 + 1
 }
 
 impl MapTable {
@@ -213,15 +218,21 @@ impl MapTable {
             return Err(LineFault::TooManyNames);
         }
         let [low, high] = tag.to_le_bytes();
+        reserve_sparingly(&mut self.entries, HEAD + name.len());
         self.entries.extend_from_slice(&[length, low, high]);
         self.entries.extend_from_slice(name);
         Ok(())
     }
 
+    /// The bytes of the entries after their next growth, and of the slots for `count` of them.
+    pub(super) fn memory(&self, count: usize) -> usize {
+        grown_size(&self.entries) + slots_for(count) * size_of::<u32>()
+    }
+
     /// Makes the slots, once and in their final size. `lines` has the line of each entry.
     pub(super) fn index(&mut self, lines: &[u32]) -> Result<(), MapFault> {
         self.entries.shrink_to_fit();
-        self.slots = vec![0; lines.len() + lines.len() / 2 + 1];
+        self.slots = vec![0; slots_for(lines.len())];
         self.sums = vec![0; GROUPS];
         let mut offset = 0;
         for &line in lines {

@@ -266,20 +266,19 @@ pub fn check_ticket_secrets(settings: &Config) -> Result<(), SetupError> {
 }
 
 /// A sentence for each line of the alias file that has no effect.
-pub fn alias_warnings(settings: &Config, rules: &Rules) -> Vec<String> {
+pub fn alias_warnings(settings: &Config, rules: &Rules) -> impl Iterator<Item = String> {
     let file = settings.username_alias_file.clone().unwrap_or_default();
-    let sentence = |what| format!("username_alias_file: {}: {what}", file.display());
-    rules.aliases.ignored().iter().map(sentence).collect()
+    let sentence = move |what| format!("username_alias_file: {}: {what}", file.display());
+    rules.aliases.ignored().iter().map(sentence)
 }
 
 fn names_with_warnings(settings: &Config) -> Result<Rules, SetupError> {
     const MOST_LOGGED: usize = 20;
     let rules = names(settings)?;
-    let warnings = alias_warnings(settings, &rules);
-    for warning in warnings.iter().take(MOST_LOGGED) {
+    for warning in alias_warnings(settings, &rules).take(MOST_LOGGED) {
         tracing::warn!("{warning}");
     }
-    if warnings.len() > MOST_LOGGED {
+    if rules.aliases.ignored().len() > MOST_LOGGED {
         tracing::warn!("username_alias_file: more lines have no effect: homing check names all");
     }
     Ok(rules)

@@ -1,11 +1,9 @@
 //! How many clients this machine has room for, and how much memory their buffers may take.
 
-use std::fs;
-use std::path::Path;
-
 use nix::sys::resource::{Resource, getrlimit};
 use nix::unistd::{SysconfVar, sysconf};
 
+use homing_os::memory::MemoryCaps;
 use homing_os::threads;
 use homing_settings::Config;
 use homing_settings::mail::{serves_mail, serves_only_mail};
@@ -103,11 +101,10 @@ pub struct TooManyCores {
 impl ProcessLimits {
     /// The limits of this process.
     pub fn own() -> ProcessLimits {
-        let data = getrlimit(Resource::RLIMIT_DATA).map_or(u64::MAX, |(soft, _)| soft);
         ProcessLimits {
             descriptors: getrlimit(Resource::RLIMIT_NOFILE).map_or(0, |(_, hard)| hard),
             machine_memory: machine_memory(),
-            memory_cap: group_memory(Path::new("/")).min(data),
+            memory_cap: MemoryCaps::own().lowest(),
             cpus: threads::usable(),
         }
     }
@@ -212,37 +209,6 @@ fn machine_memory() -> u64 {
     bytes.unwrap_or(u64::MAX)
 }
 
-/// Bytes of memory that control groups leave to this process.
-fn group_memory(root: &Path) -> u64 {
-    let groups = fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();
-    let limits = groups.lines().flat_map(|group| group_limits(root, group));
-    limits.min().unwrap_or(u64::MAX)
-}
-
-/// The limits of a control group, which is a line of `/proc/self/cgroup`, and of those that it is in.
-fn group_limits(root: &Path, line: &str) -> Vec<u64> {
-    let mut parts = line.splitn(3, ':').skip(1);
-    let (Some(controllers), Some(group)) = (parts.next(), parts.next()) else {
-        return Vec::new();
-    };
-    let (top, file) = match controllers {
-        "" => (root.join("sys/fs/cgroup"), "memory.max"),
-        "memory" => (root.join("sys/fs/cgroup/memory"), "memory.limit_in_bytes"),
-        _ => return Vec::new(),
-    };
-    let group = top.join(group.trim_start_matches('/'));
-    let groups = group.ancestors().take_while(|it| it.starts_with(&top));
-    // Without a limit the file says "max", or is not there.
-    let limit = |group: &Path| {
-        fs::read_to_string(group.join(file))
-            .ok()?
-            .trim()
-            .parse()
-            .ok()
-    };
-    groups.filter_map(limit).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -294,25 +260,5 @@ mod tests {
         assert_eq!(check(Some(6), 57), Ok(()));
         assert_eq!(check(Some(16), 58), Ok(()));
         assert_eq!(check(Some(2), 8), Ok(()));
-    }
-
-    #[test]
-    fn a_control_group_leaves_less_memory_than_the_machine_has() {
-        let dir = tempfile::tempdir().unwrap();
-        let write = |path: &str, text: &str| {
-            let path = dir.path().join(path);
-            fs::create_dir_all(path.parent().unwrap()).unwrap();
-            fs::write(path, text).unwrap();
-        };
-        write("proc/self/cgroup", "1:cpu:/a\n0::/mail/homing\n");
-        write("sys/fs/cgroup/mail/homing/memory.max", "max\n");
-        assert_eq!(group_memory(dir.path()), u64::MAX);
-        write("sys/fs/cgroup/mail/memory.max", "1000000\n");
-        assert_eq!(group_memory(dir.path()), 1_000_000);
-        write("proc/self/cgroup", "4:memory:/docker/x\n0::/\n");
-        assert_eq!(group_memory(dir.path()), u64::MAX);
-        // A container sees its own group at the top.
-        write("sys/fs/cgroup/memory/memory.limit_in_bytes", "2000000\n");
-        assert_eq!(group_memory(dir.path()), 2_000_000);
     }
 }

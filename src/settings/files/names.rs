@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::mail::serves_mail;
 use crate::{Config, text_file};
 use homing_mail::name::{Aliases, Rules};
+use homing_os::memory;
 
 use super::error::SetupError;
 
@@ -35,6 +36,8 @@ pub fn names(settings: &Config) -> Result<Rules, SetupError> {
     let fault = |what: String| SetupError::file("username_alias_file", file, what);
     let text = text_file::read(file, MAX_ALIASES);
     let text = text.map_err(|what| SetupError::AliasText(file.into(), what))?;
+    memory::check_room(Aliases::memory_for(&text, &rules) as u64)
+        .map_err(|shortage| SetupError::AliasText(file.into(), shortage.into()))?;
     let aliases = Aliases::parse(&text, &rules).map_err(|error| fault(error.to_string()))?;
     Ok(Rules {
         aliases: Arc::new(aliases),

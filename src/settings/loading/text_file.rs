@@ -3,6 +3,7 @@
 use std::io::{self, Read};
 use std::path::Path;
 
+use homing_os::memory::{self, MemoryShortage};
 use homing_wire::text;
 
 /// Why there is no text.
@@ -20,6 +21,9 @@ pub enum TextFault {
     /// The file begins as UTF-16, but is not valid UTF-16.
     #[error("{0}")]
     Broken(#[from] text::BrokenUtf16),
+    /// The text does not fit below the cap on memory.
+    #[error(transparent)]
+    Memory(#[from] MemoryShortage),
 }
 
 /// What a file is called when something is wrong with it.
@@ -53,13 +57,25 @@ fn bytes(path: &Path, max: u64) -> Result<Vec<u8>, TextFault> {
     if path == Path::new("-") {
         io::stdin().lock().take(max + 1).read_to_end(&mut bytes)?;
     } else {
-        std::fs::File::open(path)?
-            .take(max + 1)
-            .read_to_end(&mut bytes)?;
+        let file = std::fs::File::open(path)?;
+        let size = file.metadata()?.len();
+        if size > max {
+            return Err(TextFault::TooLong(max));
+        }
+        memory::check_room(size)?;
+        bytes.reserve_exact(size as usize);
+        file.take(max + 1).read_to_end(&mut bytes)?;
     }
     if bytes.len() as u64 > max {
         return Err(TextFault::TooLong(max));
     }
+    // A conversion makes a copy, and two bytes of UTF-16 become up to three.
+    let growth = if text::is_utf16(&bytes) {
+        bytes.len() / 2
+    } else {
+        0
+    };
+    memory::check_room((bytes.len() + growth) as u64)?;
     match text::utf8(&bytes)? {
         // Nothing was cut off or converted.
         std::borrow::Cow::Borrowed(text) if text.len() == bytes.len() => Ok(bytes),

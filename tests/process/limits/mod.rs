@@ -2,6 +2,7 @@
 
 pub mod capacity;
 pub mod hostile_peers;
+pub mod large_files;
 pub mod login_storms;
 pub mod parser_volume;
 pub mod silent_clients;

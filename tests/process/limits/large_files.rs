@@ -1,0 +1,98 @@
+//! Files that do not fit below a cap on memory end no proxy.
+
+use std::fs::{self, File};
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+
+use crate::process::rig::stage::{Ground, lone, open_to_all, order};
+use crate::process::tls::certificates::{make, with_certificates};
+use homing_kit::imap_backend::{Backend, OFFER};
+use homing_kit::standalone::client::Client;
+use homing_kit::standalone::homing::run;
+use homing_kit::standalone::{Homing, wait_until};
+
+/// Sets the soft `LimitDATA=` of a running proxy to this many MiB above what it uses.
+fn leave_room(proxy: &Homing, mebibytes: u64) {
+    // The threads that start only on demand need their stacks too.
+    proxy.wait_said("passes check");
+    order(&proxy.site, &["status"]);
+    let status = fs::read_to_string(format!("/proc/{}/status", proxy.pid())).unwrap();
+    let number = |key| {
+        let mut words = status.split_whitespace().skip_while(|word| *word != key);
+        words.nth(1).unwrap().parse::<u32>().unwrap()
+    };
+    let cap = u64::from(number("VmData:")) * 1024 + (mebibytes << 20);
+    let mut command = Command::new("prlimit");
+    // In a container root may lack the right to change the limits of another user.
+    command.uid(number("Uid:")).gid(number("Gid:"));
+    command.args([format!("--pid={}", proxy.pid()), format!("--data={cap}:")]);
+    let (status, _, error) = run(command);
+    assert_eq!(status, 0, "{error}");
+}
+
+fn ground() -> Ground {
+    Ground::new(1, |number, address| Backend::start(address, OFFER, number))
+}
+
+#[test]
+fn a_reload_that_does_not_fit_is_rejected_with_a_number() {
+    let ground = ground();
+    let [aliases, map] = ["aliases", "map"].map(|name| ground.site.path(name));
+    let write_small_files = || {
+        fs::write(&aliases, "sales ann\n").unwrap();
+        fs::write(&map, "* -\n").unwrap();
+    };
+    write_small_files();
+    // Short lines become long names.
+    let domain = "subdomain.".repeat(20) + "example";
+    let site = lone(ground.site)
+        .set("auth_default_domain", &format!("{domain:?}"))
+        .set("username_alias_file", &format!("{aliases:?}"))
+        .set("user_map", &format!("{map:?}"));
+    open_to_all(&site);
+    let proxy = site.start();
+    let _session = Client::log_in(ground.imap, "ann");
+    leave_room(&proxy, 12);
+    let is_rejected = |expected: &str| {
+        let (status, said) = order(&proxy.site, &["reload"]);
+        assert!(status != 0 && said.contains(expected), "{said}");
+        write_small_files();
+    };
+
+    File::create(&aliases).unwrap().set_len(200 << 20).unwrap();
+    is_rejected("aliases: it needs about 200 MiB more memory");
+    fs::write(&aliases, "a b\n".repeat(100_000)).unwrap();
+    is_rejected("aliases: it needs about 44 MiB more memory");
+    fs::write(&map, "a -\n".repeat(200_000)).unwrap();
+    is_rejected("map: it needs about 44 MiB more memory");
+    Client::log_in(ground.imap, "sales");
+    proxy.reload();
+}
+
+#[test]
+fn a_scan_without_room_leaves_out_new_certificates_and_takes_renewals() {
+    let ground = ground();
+    let live = tempfile::tempdir().unwrap();
+    make(live.path(), "old.example");
+    // So many cores bring the cap to 128 MiB, of which 8 stay free.
+    let site = with_certificates(lone(ground.site), live.path()).set("cores", "20");
+    open_to_all(&site);
+    let proxy = site.start();
+    let shown = |name| Client::connect(ground.imap).0.start_tls(name).1;
+    shown("old.example");
+
+    leave_room(&proxy, 7);
+    make(live.path(), "new.example");
+    let renewed = make(live.path(), "old.example");
+    let warning = "1 of the certificates cannot be loaded: that needs about 1 MiB more memory";
+    proxy.wait_said(warning);
+    wait_until("the renewal", || shown("old.example") == renewed);
+    assert!(shown("new.example") == renewed);
+
+    leave_room(&proxy, 64);
+    let is_reported = || order(&proxy.site, &["status"]).1.contains(warning);
+    wait_until("the warning", is_reported);
+    let new = make(live.path(), "new.example");
+    wait_until("the end of the warning", || !is_reported());
+    wait_until("the new certificate", || shown("new.example") == new);
+}
