@@ -83,24 +83,38 @@ impl CommandAnswer {
         memchr::memmem::find(&self.log, words.as_bytes()).is_some()
     }
 
+    /// The log lines that have these words, without the name of the process.
+    pub fn lines_with(&self, words: &str) -> impl Iterator<Item = String> {
+        let lines = self.log.split(|byte| *byte == b'\n');
+        lines
+            .filter(move |line| memchr::memmem::find(line, words.as_bytes()).is_some())
+            .map(log_text)
+    }
+
     /// The first error in the log lines, else the first warning, else the status.
     pub fn error(&self) -> String {
         let first_of = |levels: &[u8]| {
             let mut lines = self.log.split(|byte| *byte == b'\n');
             lines.find(|line| line.first().is_some_and(|level| levels.contains(level)))
         };
-        let error = first_of(&[4, 5, 6]).or_else(|| first_of(&[3]));
-        let error = error.map(|line| {
-            // Behind the name of the process.
-            let start = memchr::memmem::find(line, b": ").map_or(1, |at| at + 2);
-            if memchr::memmem::find(line, b"Raw backtrace").is_some() {
-                return "Dovecot has crashed; see the logs of the backends".to_owned();
-            }
-            // The cause stands last, behind paths.
-            line[start..].chunks(200).take(3).map(shown).collect()
-        });
+        let error = first_of(&[4, 5, 6])
+            .or_else(|| first_of(&[3]))
+            .map(log_text);
         error.unwrap_or_else(|| format!("status {}; see the backend's log", self.status))
     }
+}
+
+/// A log line for the operator.
+fn log_text(line: &[u8]) -> String {
+    /// The cause stands last, behind paths.
+    const MAX_CHARACTERS: usize = 600;
+    if memchr::memmem::find(line, b"Raw backtrace").is_some() {
+        return "Dovecot has crashed; see the logs of the backends".to_owned();
+    }
+    // Behind the name of the process.
+    let start = memchr::memmem::find(line, b": ").map_or(1, |at| at + 2);
+    let text = String::from_utf8_lossy(line.get(start..).unwrap_or_default());
+    String::from_iter(text.chars().take(MAX_CHARACTERS)).replace(char::is_control, "?")
 }
 
 #[derive(Debug)]

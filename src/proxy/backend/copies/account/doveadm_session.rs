@@ -5,6 +5,7 @@ use std::fmt::Display;
 use homing_dial::backend::UpstreamError;
 use homing_mail::doveadm::{CommandAnswer, DoveadmClient, DoveadmError, DoveadmReply};
 
+use super::maildir_fault;
 use crate::backend::copies::CopyError;
 use crate::backend::copies::backends::{Caller, CopyBackend};
 use crate::backend::copies::connection::{Connection, ConnectionError};
@@ -92,7 +93,7 @@ impl<'a> DoveadmSession<'a> {
     pub fn values_of(&self, answer: CommandAnswer) -> Result<Vec<u8>, CopyError> {
         match answer.is_ok() {
             true => Ok(answer.values),
-            false => Err(self.failure(answer.error())),
+            false => Err(self.failure(maildir_fault(&answer).unwrap_or_else(|| answer.error()))),
         }
     }
 

@@ -7,12 +7,14 @@
 //! | `doveadm_session`, `mail_session` | one connection |
 //! | `doveadm_view` | reads and corrects by doveadm |
 //! | `client_view` | reads and corrects by IMAP, POP3 and ManageSieve |
+//! | `maildir_faults` | the remedies for files at which Dovecot stops |
 //! | `proof` | shows that a migration's login opens the right mailbox, and all of it |
 
 mod client_view;
 mod doveadm_session;
 mod doveadm_view;
 mod mail_session;
+mod maildir_faults;
 mod proof;
 
 use std::collections::BTreeSet;
@@ -28,6 +30,7 @@ use super::backends::{Caller, CopyBackend};
 pub(super) use client_view::ClientView;
 pub(super) use doveadm_session::DoveadmSession;
 pub(super) use doveadm_view::DoveadmView;
+pub(super) use maildir_faults::maildir_fault;
 
 /// The user of a request at one backend.
 #[derive(Clone, Copy)]

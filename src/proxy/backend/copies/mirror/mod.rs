@@ -20,7 +20,7 @@ use homing_mail::inventory::doveadm::{PERSONAL_FOLDERS, column};
 use homing_mail::inventory::{FolderId, INBOX};
 use homing_os::clock;
 
-use super::account::{Account, DoveadmView, View};
+use super::account::{Account, DoveadmView, View, maildir_fault};
 use super::{CopyError, home};
 use namespaces::NamespaceOptions;
 pub(super) use placement::{further_namespaces, top_level};
@@ -29,6 +29,8 @@ pub(super) use placement::{further_namespaces, top_level};
 const ATTEMPTS: usize = 3;
 /// dsync fails after each folder that it has deleted in order to copy it again. This many such runs are not counted.
 const MAX_RESTARTS: usize = 1000;
+/// How Dovecot 2.3 and 2.4 announce that. They also log "Deleting" of a cache record, where no further run helps.
+const RESTARTS: [&str; 3] = ["Deleting mailbox", "Deleting: UID=", "Deleting UID="];
 /// Seconds for which dsync waits for the lock of another dsync. One that we have given up must not run much later.
 const LOCK_WAIT: &str = "1";
 /// A name that no folder has, and no setting takes.
@@ -187,7 +189,7 @@ impl<'a> Mirror<'a> {
                 self.discard(INBOX)?;
                 self.delete_if_empty(INBOX)?;
                 self.reset_inbox()?;
-            } else if answer.mentions("Deleting")
+            } else if RESTARTS.iter().any(|words| answer.mentions(words))
                 && !answer.mentions("Couldn't")
                 && restarts < MAX_RESTARTS
             {
@@ -231,12 +233,16 @@ impl<'a> Mirror<'a> {
     }
 
     fn failure(&self, answer: &CommandAnswer) -> CopyError {
-        let error = CopyError::Failed(format!(
-            "dsync at {} from {} has failed: {}",
-            self.target.account.backend,
-            self.source.backend,
-            answer.error()
-        ));
+        let failed = |why: String| {
+            CopyError::Failed(format!(
+                "dsync at {} from {} has failed: {why}",
+                self.target.account.backend, self.source.backend,
+            ))
+        };
+        if let Some(fault) = maildir_fault(answer) {
+            return failed(fault);
+        }
+        let error = failed(answer.error());
         match REMEDIES.iter().find(|(words, _)| answer.mentions(words)) {
             Some((_, remedy)) => error.with_remedy(remedy),
             None => error,
