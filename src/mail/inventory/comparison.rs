@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use homing_wire::copy::DifferenceKind;
-use homing_wire::words::counted;
+use homing_wire::words::{counted, first_few};
 
 use super::{Folder, FolderId, INBOX, MailInventory, Message, Naming};
 
@@ -14,6 +14,10 @@ pub struct Difference {
     pub kind: DifferenceKind,
     /// What differs, for the operator.
     pub text: String,
+    /// The name of the folder, for the operator. `None`: the difference concerns the whole account.
+    pub place: Option<String>,
+    /// How many messages differ. Anything else counts as one.
+    pub count: usize,
     /// The folder, if a mirror of it alone may help.
     pub folder: Option<FolderId>,
     /// The folder of the copy, in UTF-8, if it must be emptied first. dsync corrects only flags of a message.
@@ -25,8 +29,27 @@ impl Difference {
         Difference {
             kind,
             text,
+            place: None,
+            count: 1,
             folder: None,
             damaged: None,
+        }
+    }
+
+    fn of_messages(kind: DifferenceKind, count: usize, text: String) -> Difference {
+        Difference {
+            count: count.max(1),
+            ..Difference::new(kind, text)
+        }
+    }
+
+    /// Adds the folder in which the difference was found.
+    fn within(self, inventory: &MailInventory, folder: &Folder) -> Difference {
+        Difference {
+            text: about(inventory, folder, &self.text),
+            place: Some(inventory.naming.shown(&folder.name)),
+            folder: folder.id(),
+            ..self
         }
     }
 }
@@ -42,6 +65,17 @@ pub struct History<'a> {
     pub checked_copy: Option<&'a MailInventory>,
     /// The two servers may give one message different sizes.
     pub sizes_may_differ: bool,
+}
+
+impl<'a> History<'a> {
+    /// The history of a copy that had no foreign mail, and has just mirrored this original.
+    pub fn after_mirror_of(original: &'a MailInventory) -> History<'a> {
+        History {
+            before_mirror: Some(original),
+            sizes_may_differ: true,
+            ..History::default()
+        }
+    }
 }
 
 /// Two inventories whose folders are paired.
@@ -196,18 +230,15 @@ impl<'a> Comparison<'a> {
     /// Folders that only the copy has, and that never had mail, do not count: a backend may create them by itself.
     /// An original without an INBOX equals nothing.
     pub fn differences(&self) -> Vec<Difference> {
-        use DifferenceKind::{Dates, Folders, Messages, Sizes, Uidls};
+        use DifferenceKind::{Folders, Messages};
         let mut all = Vec::new();
         if self.original.inbox().is_err() {
             let text = "folder INBOX: the source does not list it";
             all.push(Difference::new(Messages, text.to_owned()));
         }
-        let unpaired = |inventory, folder: &Folder, what| {
+        let unpaired = |inventory, folder: &Folder, what: &str| {
             let kind = if folder.is_empty() { Folders } else { Messages };
-            Difference {
-                folder: folder.id(),
-                ..Difference::new(kind, about(inventory, folder, what))
-            }
+            Difference::of_messages(kind, folder.count, what.to_owned()).within(inventory, folder)
         };
         for folder in &self.missing {
             all.push(unpaired(self.original, folder, "it is missing"));
@@ -219,19 +250,38 @@ impl<'a> Comparison<'a> {
             let mut found = copy.differences(original);
             if !self.are_same_name(&original.name, &copy.name) {
                 let name = self.copy.naming.shown(&copy.name);
-                found.push((Folders, format!("its name is {name}")));
+                found.push(Difference::new(Folders, format!("its name is {name}")));
             }
-            all.extend(found.into_iter().map(|(kind, what)| {
-                Difference {
-                    kind,
-                    text: about(self.original, original, &what),
-                    folder: original.id(),
-                    damaged: matches!(kind, Sizes | Dates | Uidls)
-                        .then(|| self.copy.naming.decoded(&copy.name)),
-                }
-            }));
+            all.extend(
+                found
+                    .into_iter()
+                    .map(|found| self.of_pair(original, copy, found)),
+            );
         }
         all
+    }
+
+    /// The sizes, dates and stored UIDLs that differ in messages which both sides have. No client can change these, so
+    /// the user may work meanwhile. Both inventories need their states.
+    pub fn altered_messages(&self) -> Vec<Difference> {
+        let mut all = Vec::new();
+        for (original, copy) in self
+            .pairs
+            .iter()
+            .filter(|(original, copy)| copy.mirrors(original))
+        {
+            let fields = FIELDS.iter().filter(|field| is_immutable(field.kind));
+            let found = fields.filter_map(|field| copy.changed_by_uid(original, field));
+            all.extend(found.map(|found| self.of_pair(original, copy, found)));
+        }
+        all
+    }
+
+    fn of_pair(&self, original: &Folder, copy: &Folder, found: Difference) -> Difference {
+        Difference {
+            damaged: is_immutable(found.kind).then(|| self.copy.naming.decoded(&copy.name)),
+            ..found.within(self.original, original)
+        }
     }
 
     fn are_same_name(&self, original: &str, copy: &str) -> bool {
@@ -241,6 +291,14 @@ impl<'a> Comparison<'a> {
                 levels(&self.original.naming, original) == levels(&self.copy.naming, copy)
             })
     }
+}
+
+/// Whether this is fixed when a message is saved.
+fn is_immutable(kind: DifferenceKind) -> bool {
+    matches!(
+        kind,
+        DifferenceKind::Sizes | DifferenceKind::Dates | DifferenceKind::Uidls
+    )
 }
 
 fn about(inventory: &MailInventory, folder: &Folder, what: &str) -> String {
@@ -266,24 +324,29 @@ impl Folder {
     }
 
     /// The differences from `original`, at most one of each kind.
-    fn differences(&self, original: &Folder) -> Vec<(DifferenceKind, String)> {
+    fn differences(&self, original: &Folder) -> Vec<Difference> {
         let mut all = Vec::new();
         let renumbering = self.renumbering(original);
         let is_renumbered = renumbering.is_some();
-        all.extend(renumbering.map(|what| (DifferenceKind::Uids, what)));
         let is = self.messages.len();
         let was = original.messages.len();
+        all.extend(
+            renumbering.map(|what| Difference::of_messages(DifferenceKind::Uids, was, what)),
+        );
         if is != was {
             let what = format!("the number of messages is {is}, not {was}");
-            all.push((DifferenceKind::Messages, what));
+            all.push(Difference::of_messages(
+                DifferenceKind::Messages,
+                is.abs_diff(was),
+                what,
+            ));
         }
         for field in &FIELDS {
-            let which = match is_renumbered {
-                false => (self.changed_uid(original, field)).map(|uid| format!("UID {uid}")),
-                true => (is == was && self.sorted(field) != original.sorted(field))
-                    .then(|| "a message".to_owned()),
-            };
-            all.extend(which.map(|which| (field.kind, format!("{which} has {}", field.words))));
+            if !is_renumbered {
+                all.extend(self.changed_by_uid(original, field));
+            } else if is == was {
+                all.extend(self.changed_by_value(original, field));
+            }
         }
         all
     }
@@ -305,23 +368,46 @@ impl Folder {
         (is < was).then(|| format!("UIDNEXT is {is}, not {was}"))
     }
 
-    fn changed_uid(&self, original: &Folder, field: &Field) -> Option<u64> {
+    /// Names the messages that both folders have, and in which this field differs.
+    fn changed_by_uid(&self, original: &Folder, field: &Field) -> Option<Difference> {
         let is_changed = |(uid, message): &(&u64, &Message)| {
             // Only POP3 shows a UIDL that the source derives.
             let is_unknown = field.kind == DifferenceKind::Uidls && message.uidl == 0;
             let copy = self.messages.get(uid).filter(|_| !is_unknown);
             copy.is_some_and(|copy| (field.value)(copy) != (field.value)(message))
         };
-        original
-            .messages
-            .iter()
-            .find(is_changed)
-            .map(|(uid, _)| *uid)
+        let uids = Vec::from_iter(
+            original
+                .messages
+                .iter()
+                .filter(is_changed)
+                .map(|(uid, _)| uid),
+        );
+        let text = match uids[..] {
+            [] => return None,
+            [uid] => format!("UID {uid} has {}", field.words),
+            _ => format!("UIDs {} have {}", first_few(&uids, ", "), field.words),
+        };
+        Some(Difference::of_messages(field.kind, uids.len(), text))
     }
 
-    fn sorted(&self, field: &Field) -> Vec<u64> {
-        let mut values = Vec::from_iter(self.messages.values().map(field.value));
-        values.sort_unstable();
-        values
+    /// Counts the messages of `original` whose value has no counterpart here, under whatever UID.
+    fn changed_by_value(&self, original: &Folder, field: &Field) -> Option<Difference> {
+        let mut unmatched: BTreeMap<u64, usize> = BTreeMap::new();
+        for value in original.messages.values().map(field.value) {
+            *unmatched.entry(value).or_default() += 1;
+        }
+        for value in self.messages.values().map(field.value) {
+            unmatched
+                .entry(value)
+                .and_modify(|count| *count = count.saturating_sub(1));
+        }
+        let count: usize = unmatched.values().sum();
+        let text = match count {
+            0 => return None,
+            1 => format!("a message has {}", field.words),
+            _ => format!("{count} messages have {}", field.words),
+        };
+        Some(Difference::of_messages(field.kind, count, text))
     }
 }

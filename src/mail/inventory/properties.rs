@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use homing_wire::copy::DifferenceKind;
+use homing_wire::words::first_few;
 
 use super::{Comparison, Difference, INBOX, MailInventory, Naming};
 use crate::text::shown;
@@ -67,6 +68,18 @@ impl Property {
         (!is_own).then_some(Property::Metadata { folder, entry })
     }
 
+    fn folder(&self) -> Option<&str> {
+        match self {
+            Property::Subscription(folder)
+            | Property::Acl { folder, .. }
+            | Property::Metadata { folder, .. } => {
+                Some(folder.as_str()).filter(|name| !name.is_empty())
+            }
+            Property::Uidls => Some(INBOX),
+            Property::Script(_) | Property::ActiveScript | Property::ScriptFile => None,
+        }
+    }
+
     fn describe(&self, naming: &Naming) -> String {
         let text = |name: &str| shown(name.as_bytes());
         match self {
@@ -124,6 +137,18 @@ impl Properties {
         let mut uidls = Vec::from_iter(lines.iter().map(behind_number));
         uidls.sort_unstable();
         self.insert(Property::Uidls, uidls.concat());
+    }
+
+    /// The UIDLs that the source had both `before` and `after` a mirror, and in whose place this copy has others.
+    /// Mail that has arrived or was deleted meanwhile does not count.
+    pub fn altered_uidls(&self, before: &Properties, after: &Properties) -> Option<Difference> {
+        let [found, before, after] = [self, before, after]
+            .map(|side| side.values.get(&Property::Uidls).map(|list| uidl_set(list)));
+        let (found, before, after) = (found?, before?, after?);
+        let lasting = &before & &after;
+        let lost = &lasting - &found;
+        let has_others = !found.is_subset(&(&before | &after));
+        (has_others && !lost.is_empty()).then(|| changed_uidls(&lost, lost.len(), lasting.len()))
     }
 
     /// Whether the backend has a value for it.
@@ -272,24 +297,40 @@ impl Comparison<'_> {
             (None, _) => "only the copy has it",
         };
         let text = format!("{}: {what}", property.describe(&self.copy.naming));
-        Difference::new(property.kind(), text)
+        Difference {
+            place: property.folder().map(|name| self.copy.naming.shown(name)),
+            ..Difference::new(property.kind(), text)
+        }
     }
 }
 
+fn uidl_set(list: &[u8]) -> BTreeSet<&[u8]> {
+    list.split_inclusive(|byte| *byte == b'\n').collect()
+}
+
 fn uidl_difference(wanted: &[u8], found: &[u8]) -> Difference {
-    let [wanted, found] = [wanted, found]
-        .map(|list| BTreeSet::from_iter(list.split_inclusive(|byte| *byte == b'\n')));
+    let [wanted, found] = [wanted, found].map(uidl_set);
     let all = wanted.len().max(found.len());
     let changed = all - wanted.intersection(&found).count();
+    changed_uidls(&(&wanted - &found), changed, all)
+}
+
+/// `lost`: the UIDLs that only the original has.
+fn changed_uidls(lost: &BTreeSet<&[u8]>, changed: usize, all: usize) -> Difference {
     let cause = if changed == all {
-        ", as by another pop3_uidl_format"
+        ", as by another pop3_uidl_format".to_owned()
+    } else if lost.is_empty() {
+        String::new()
     } else {
-        ""
+        let names = Vec::from_iter(lost.iter().map(|uidl| shown(uidl.trim_ascii())));
+        format!(" ({})", first_few(&names, ", "))
     };
     let text = format!("{changed} of {all} POP3 UIDLs have changed{cause}");
     Difference {
         // A message that arrives during the first pass may be copied without its UIDL.
         damaged: (changed < all || all <= MAX_ARRIVALS).then(|| INBOX.to_owned()),
+        place: Some(INBOX.to_owned()),
+        count: changed,
         ..Difference::new(DifferenceKind::Uidls, text)
     }
 }

@@ -310,3 +310,42 @@ fn guests_are_those_who_may_read_or_write_and_owners_are_found_among_dots() {
         assert_eq!(owner.candidates[0], "b.lee@x.org");
     }
 }
+
+#[test]
+fn the_work_of_a_user_alters_no_message() {
+    let states = |messages| fetched(Detail::States, "INBOX|3|5|7|i|", messages);
+    let source = states("|i|2|\\Seen||20|5||i|3|||30|5||i|4|||40|5|");
+    let altered = |messages| Comparison::new(&source, &states(messages)).altered_messages();
+    assert_eq!(altered("|i|1|||10|5||i|2|||20|5||i|3|||30|5|"), []);
+    let found = altered("|i|1|||10|5||i|2|||19|5||i|3|||29|6|");
+    assert_eq!(
+        Vec::from_iter(
+            found
+                .iter()
+                .map(|difference| (&*difference.text, difference.count))
+        ),
+        [
+            ("folder INBOX: UIDs 2, 3 have another size", 2),
+            ("folder INBOX: UID 3 has another arrival date", 1)
+        ]
+    );
+}
+
+#[test]
+fn only_a_uidl_that_outlasts_the_mirror_can_be_altered() {
+    let listing = |uidls: &str| {
+        let mut all = Properties::default();
+        all.add_uidls(&Vec::from_iter(
+            uidls.chars().map(|uidl| format!("1 {uidl}").into_bytes()),
+        ));
+        all
+    };
+    let altered = |copy| listing(copy).altered_uidls(&listing("abc"), &listing("bcd"));
+    for copy in ["abc", "bcd", "bcx", "ab"] {
+        assert_eq!(altered(copy), None, "{copy}");
+    }
+    assert_eq!(
+        altered("abx").unwrap().text,
+        "1 of 2 POP3 UIDLs have changed (c)"
+    );
+}

@@ -45,6 +45,14 @@ pub(super) struct Findings {
 }
 
 impl Findings {
+    /// The result of a comparison that has looked only for these differences.
+    pub fn of(differences: Vec<Difference>) -> Findings {
+        Findings {
+            differences,
+            ..Findings::default()
+        }
+    }
+
     /// Compares by one more view of the source and of the target.
     pub fn compare(&mut self, views: [&dyn View; 2], method: CopyMethod) -> Result<(), CopyError> {
         let mut kinds = BTreeSet::from(PROPERTIES.map(|(kind, _)| kind));
@@ -79,11 +87,7 @@ impl Findings {
         let (tried, left): (Vec<_>, Vec<_>) = all.partition(may_correct);
         self.differences.extend(
             left.into_iter()
-                .map(|Correction { difference, .. }| Difference {
-                    // Only imapc stores the UIDLs that POP3 shows.
-                    damaged: difference.damaged.filter(|_| method == CopyMethod::Imapc),
-                    ..difference
-                }),
+                .map(|correction| uncorrected(correction.difference, method)),
         );
         if tried.is_empty() {
             return Ok(());
@@ -142,6 +146,12 @@ impl Findings {
             .collect()
     }
 
+    /// Whether the size of a message fails the user. Dovecot saves some line ends shorter, in each copy alike.
+    pub fn has_other_size(&self, request: &StartCopy) -> bool {
+        self.unaccepted(request)
+            .any(|difference| difference.kind == DifferenceKind::Sizes)
+    }
+
     /// Whether the user's active Sieve script is a plain file, whose text only dsync can read.
     pub fn has_script_file(&self) -> bool {
         self.gaps.contains(SCRIPT_FILE)
@@ -152,7 +162,8 @@ impl Findings {
         let kinds = BTreeSet::from_iter(self.differences.iter().map(|difference| difference.kind));
         let texts = Vec::from_iter(self.unaccepted(request).map(|difference| &difference.text));
         if !texts.is_empty() {
-            let names = Vec::from_iter(kinds.iter().map(|kind| kind.name()));
+            let needed = BTreeSet::from_iter(kinds.iter().chain(&request.accept));
+            let names = Vec::from_iter(needed.iter().map(|kind| kind.name()));
             return Err(CopyError::Failed(format!(
                 "the copy differs: {}. Remove the cause, or use --accept {}",
                 first_few(&texts, "; "),
@@ -172,5 +183,14 @@ impl Findings {
                 .collect(),
             ..CopyStatus::default()
         })
+    }
+}
+
+/// A difference in a property that Homing cannot set. Only imapc stores the UIDLs that POP3 shows, so only it can bring
+/// them by another copy.
+pub(super) fn uncorrected(difference: Difference, method: CopyMethod) -> Difference {
+    Difference {
+        damaged: difference.damaged.filter(|_| method == CopyMethod::Imapc),
+        ..difference
     }
 }

@@ -20,6 +20,8 @@ pub(super) struct TargetState {
     pub unused: BTreeSet<String>,
     /// The messages at the target.
     pub messages: u64,
+    /// The first pass has compared their sizes. A size that differs later belongs to a message that was just copied.
+    pub has_compared: bool,
 }
 
 /// The target, and its standby.

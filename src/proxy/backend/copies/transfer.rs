@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 
 use homing_mail::inventory::doveadm::Detail;
-use homing_mail::inventory::{Comparison, Folder, History, INBOX, MailInventory};
+use homing_mail::inventory::{
+    Comparison, Difference, Folder, History, INBOX, MailInventory, Properties,
+};
 use homing_wire::copy::{CopyMethod, CopyStatus, DifferenceKind, StartCopy};
 use homing_wire::words::first_few;
 
 use super::account::{Account, ClientView, DoveadmView, View, both};
-use super::findings::Findings;
+use super::findings::{Findings, uncorrected};
 use super::first_passes::TargetState;
 use super::mirror::{Mirror, Scope, further_namespaces, top_level};
 use super::{CopyError, home};
@@ -88,27 +90,66 @@ impl<'a> Transfer<'a> {
     }
 
     /// Copies while the user works. What the user changes meanwhile is left to the last pass.
+    ///
+    /// A folder with altered messages is copied once more, since an earlier copy may be at fault. If that does not help,
+    /// the user fails here, and is never suspended.
     pub fn first_pass(&self) -> Result<TargetState, CopyError> {
         let mirror = self.mirror(true)?;
         let before = self.prepare(&mirror)?;
+        let was_empty = self.doveadm[1].folders()?.message_count() == 0;
+        let uidls = self.uidls(0);
+        let mut state = self.mirror_in_use(&mirror, &before)?;
+        let mut findings = self.altered_messages(&uidls)?;
+        let damaged = findings.damaged(self.request);
+        let is_futile = was_empty && findings.has_other_size(self.request);
+        if !damaged.is_empty() && !is_futile {
+            let before = self.refuse_foreign_mail(History::after_mirror_of(&before))?;
+            discard_damaged(&mirror, &damaged)?;
+            state = self.mirror_in_use(&mirror, &before)?;
+            findings = self.altered_messages(&uidls)?;
+        }
+        findings.verdict(self.request)?;
+        Ok(TargetState {
+            has_compared: true,
+            ..state
+        })
+    }
+
+    /// Compares what the user cannot change. That also fills Dovecot's caches of sizes and dates, which could take
+    /// minutes during the suspension. `uidls`: those of the source before the mirror.
+    fn altered_messages(&self, uidls: &Properties) -> Result<Findings, CopyError> {
+        let [original, copy] = repeated(|| both(self.views(), |view| view.mail(Detail::States)))?;
+        let mut altered = Comparison::new(&original, &copy).altered_messages();
+        let by_pop3 = self.uidls(1).altered_uidls(uidls, &self.uidls(0));
+        altered.extend(by_pop3.map(|difference| uncorrected(difference, self.method)));
+        Ok(Findings::of(altered))
+    }
+
+    /// The UIDLs of one side, if POP3 shows them now. The user's own session may hold the lock, so only the last pass
+    /// insists on them.
+    fn uidls(&self, side: usize) -> Properties {
+        let kinds = BTreeSet::from([DifferenceKind::Uidls]);
+        let view = self.clients.as_ref().map(|views| &views[side]);
+        view.and_then(|view| view.properties(&MailInventory::default(), &kinds).ok())
+            .unwrap_or_default()
+    }
+
+    /// Mirrors an account whose user works. `before`: what the source had at the check for foreign mail.
+    fn mirror_in_use(
+        &self,
+        mirror: &Mirror<'_>,
+        before: &MailInventory,
+    ) -> Result<TargetState, CopyError> {
         let tier = self.doveadm[0].account.caller.tier;
         tier.show_progress(|status| status.total_messages = before.message_count());
         let apart = match self.method {
-            CopyMethod::Dsync => self.mirror_all_namespaces(&mirror, &before)?,
+            CopyMethod::Dsync => self.mirror_all_namespaces(mirror, before)?,
             _ => mirror.run(Scope::All, &[]).map(|()| Vec::new())?,
         };
         // The last pass trusts this digest, and the target may have got mail by another way meanwhile.
         let folders = self.doveadm[1].folders()?;
         tier.show_progress(|status| status.messages = folders.message_count());
-        self.refuse_foreign_mail(History {
-            before_mirror: Some(&before),
-            sizes_may_differ: true,
-            ..History::default()
-        })?;
-        if self.method == CopyMethod::Dsync {
-            // That fills Dovecot's caches of sizes and dates, which could take minutes during the suspension.
-            repeated(|| both(self.views(), |view| view.mail(Detail::States)))?;
-        }
+        self.refuse_foreign_mail(History::after_mirror_of(before))?;
         Ok(TargetState {
             digest: folders.state(),
             apart,
@@ -117,6 +158,7 @@ impl<'a> Transfer<'a> {
                 .filter_map(|folder| folder.guid.clone())
                 .collect(),
             messages: folders.message_count(),
+            has_compared: false,
         })
     }
 
@@ -148,6 +190,7 @@ impl<'a> Transfer<'a> {
         for discards in [false, true] {
             let due = match discards {
                 false => findings.due_for_mirror(),
+                true if state.has_compared && findings.has_other_size(self.request) => break,
                 true => findings.damaged(self.request),
             };
             // Only a full mirror brings the edit of a script that no comparison can see.
@@ -165,11 +208,8 @@ impl<'a> Transfer<'a> {
                 })?;
             }
             let mirror = self.mirror(true)?;
-            let damaged = due
-                .iter()
-                .filter_map(|difference| difference.damaged.as_ref());
-            for folder in BTreeSet::from_iter(damaged.filter(|_| discards)) {
-                mirror.discard(folder)?;
+            if discards {
+                discard_damaged(&mirror, &due)?;
             }
             self.mirror_account(&mirror, Scope::All, &state.apart)?;
             for folder in BTreeSet::from_iter(
@@ -266,14 +306,30 @@ impl<'a> Transfer<'a> {
         }
         let [original, copy] = repeated(|| both(self.views(), |view| view.mail(Detail::Origins)))?;
         let [source, target] = self.doveadm.each_ref().map(|view| view.account);
-        let mut foreign = Comparison::new(&original, &copy).foreign_mail(History {
+        let comparison = Comparison::new(&original, &copy);
+        let history = History {
             left: home::last_migration(source),
             ..history
-        });
+        };
+        let mut foreign = comparison.foreign_mail(history);
+        let of_any_size = History {
+            sizes_may_differ: true,
+            ..history
+        };
         if self.method == CopyMethod::Imapc
             && self.doveadm[1].folders()?.message_count() > copy.message_count()
         {
             foreign.push("in folders that IMAP does not show".to_owned());
+        } else if !foreign.is_empty() && comparison.foreign_mail(of_any_size).is_empty() {
+            let altered = comparison.altered_messages();
+            let texts = Vec::from_iter(altered.iter().map(|difference| &difference.text));
+            return Err(CopyError::Refused(format!(
+                "{} has mail that differs from that of {} ({}), as an earlier copy of odd line ends does: check it, \
+                 and use --accept sizes to keep it, or --overwrite to copy it again",
+                target.backend,
+                source.backend,
+                first_few(&texts, "; ")
+            )));
         }
         match foreign.is_empty() {
             true => Ok(original),
@@ -328,6 +384,16 @@ impl<'a> Transfer<'a> {
         }
         Ok(patterns(&roots))
     }
+}
+
+/// Empties the folders of the target in which only another copy can remove these differences.
+fn discard_damaged(mirror: &Mirror<'_>, differences: &[&Difference]) -> Result<(), CopyError> {
+    let damaged = differences
+        .iter()
+        .filter_map(|difference| difference.damaged.as_ref());
+    BTreeSet::from_iter(damaged)
+        .into_iter()
+        .try_for_each(|folder| mirror.discard(folder))
 }
 
 /// Reads again after an error, up to [`READINGS`] times in all.
