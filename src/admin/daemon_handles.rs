@@ -18,6 +18,7 @@ use homing_core::availability::{
 };
 use homing_core::ring::{Now, RingView};
 use homing_dovecot::cores::Cores;
+use homing_migration::Copies;
 use homing_os::clock;
 use homing_os::mailbox::Mailbox;
 use homing_proxy::MailProxy;
@@ -42,6 +43,8 @@ pub struct DaemonHandles {
     pub health: Arc<HealthHandle>,
     /// The mail proxy's sessions and counters.
     pub mail: Arc<MailProxy>,
+    /// The steps of migrations.
+    pub copies: Arc<Copies>,
     /// Reads `user_map` again, and says what has become of that.
     pub user_map: Arc<UserMapLoader>,
     /// Whether the state can be saved.

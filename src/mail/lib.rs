@@ -28,7 +28,6 @@
 //! | [`sasl`] | mechanisms, and the credentials that they carry |
 //! | [`capability_probe`], [`features`] | what a backend offers |
 //! | [`health_check`], [`tls_check`] | how a backend is tried, and its TLS |
-//! | [`mailbox_client`], [`inventory`] | what a user has at a backend, and how a copy differs from it |
 //! | [`name`] | the name by which a mailbox is placed |
 //! | [`user_map`] | the homes of users: a map file, and the socketmap protocol |
 //! | [`hello`] | which versions of TLS a client knows |
@@ -59,11 +58,9 @@ mod forwarded;
 pub mod front;
 pub mod health_check;
 pub mod hello;
-pub mod inventory;
 pub mod lmtp;
 pub mod log;
 pub mod login_slots;
-pub mod mailbox_client;
 pub mod name;
 pub mod nginx;
 pub mod origin;
@@ -93,7 +90,7 @@ mod text;
 pub use homing_wire::wiping::Secret;
 pub use protocol::{ACTION_PAUSE, Protocol};
 pub use submission::Reply as SmtpReply;
-pub use text::shown;
+pub use text::{shown, strip_prefix_ignore_case};
 
 /// How a login was answered. The text has no line end.
 #[derive(Clone, Debug, PartialEq, Eq)]

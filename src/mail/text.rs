@@ -66,7 +66,7 @@ pub(crate) fn split_word(text: &[u8]) -> (&[u8], Option<&[u8]>) {
 }
 
 /// What follows `prefix`, if `text` begins with it in any letter case.
-pub(crate) fn strip_prefix_ignore_case<'a>(text: &'a [u8], prefix: &[u8]) -> Option<&'a [u8]> {
+pub fn strip_prefix_ignore_case<'a>(text: &'a [u8], prefix: &[u8]) -> Option<&'a [u8]> {
     let (start, rest) = text.split_at_checked(prefix.len())?;
     start.eq_ignore_ascii_case(prefix).then_some(rest)
 }

@@ -14,7 +14,7 @@
 //! | `limits` | how much one client, user or backend may take |
 //! | `sockets` | buffers, keepalive and the orderly close |
 //! | `spool_files` | the thread that writes and reads large messages |
-//! | `backend` | how backends are reached; kicks and copies there |
+//! | `backend` | how backends are reached; kicks there |
 //! | `auth` | who checks passwords, and what a wrong one costs |
 //! | [`capacity`] | the limits of the host, and how much of them the clients take |
 //! | `metrics` | what has become of logins and deliveries |
@@ -68,8 +68,7 @@ mod traffic;
 mod upgrade;
 mod worker;
 
-pub use backend::copies::CopyError;
-pub use backend::kicks::ReturnCheck;
+pub use backend::kicks::{BackendKicks, DoveadmAccess, DoveadmDial, ReturnCheck, tag_of};
 pub use limits::{banned, session_limit};
 pub use listen::maintenance;
 pub use listen::test_logins::TestLoginError;
@@ -92,7 +91,6 @@ use parking_lot::Mutex;
 use socket2::SockRef;
 
 use crate::limits::session_limit::SessionLimit;
-use backend::kicks::DoveadmAccess;
 use config::{ProxyFiles, RestoredServices, ServiceBuilder, SetupError};
 use homing_certificates::certificates::Certificates;
 use homing_certificates::resolver::Resolver;

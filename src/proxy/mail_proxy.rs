@@ -14,7 +14,6 @@ use homing_wire::traffic::NameSpellings;
 use homing_wire::upgrade_state::{Leave, RawSection, SectionWriter, Stage, Transfer};
 
 use crate::auth::penalties::BruteForceWatch;
-use crate::backend::copies::Copies;
 use crate::backend::kicks::BackendKicks;
 use crate::backend::resets::write_reset_metrics;
 use crate::backend::session_probes::SessionProbes;
@@ -59,8 +58,6 @@ pub struct MailProxy {
     pub(crate) backend_turns: Arc<BackendTurns>,
     /// The way to the thread that kicks users at backends.
     pub backend_kicks: Arc<BackendKicks>,
-    /// The copies of migrations.
-    pub copies: Arc<Copies>,
 
     /// The results of logins.
     pub counts: Counts,
@@ -84,13 +81,10 @@ impl Default for MailProxy {
 impl MailProxy {
     /// A proxy without clients. [`crate::MailThreads::start`] gives it threads.
     pub fn new(config: SharedConfig) -> MailProxy {
-        let registry = Arc::<Registry>::default();
-        let backend_kicks = Arc::<BackendKicks>::default();
-        let copies = Copies::new(Arc::clone(&registry), Arc::clone(&backend_kicks));
         let backend_turns = Arc::<BackendTurns>::default();
         backend_turns.set_limit(config.load().mail_backend_max_logins);
         MailProxy {
-            registry,
+            registry: Arc::default(),
             presence: Maintenance::default(),
             banned: Banned::new(config.clone()),
             brute_force: BruteForceWatch::default(),
@@ -100,8 +94,7 @@ impl MailProxy {
             unreachable: Unreachable::default(),
             session_probes: SessionProbes::default(),
             backend_turns,
-            backend_kicks,
-            copies: Arc::new(copies),
+            backend_kicks: Arc::default(),
             counts: Counts::default(),
             waiting_logins: Arc::default(),
             routed: Arc::default(),
@@ -206,7 +199,6 @@ impl Transfer for MailProxy {
             test_logins: _,
             backend_turns: _,
             backend_kicks: _,
-            copies: _,
             traces: _,
             // Counters begin at zero.
             counts: _,

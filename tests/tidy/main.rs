@@ -45,6 +45,39 @@ fn say(faults: &[String]) {
     assert!(faults.is_empty(), "\n{}", faults.join("\n"));
 }
 
+fn pure_files_of_migration() -> Vec<PathBuf> {
+    ["src/migration/inventory", "src/migration/mailbox_client"]
+        .map(|folder| files(folder, "rs"))
+        .concat()
+}
+
+/// The manifest of that crate also serves the code that talks to backends.
+#[test]
+fn the_pure_parts_of_migration_use_only_pure_code() {
+    let pure = [
+        "homing_wire",
+        "homing_mail",
+        "crate::inventory",
+        "crate::mailbox_client",
+    ];
+    let mut faults = Vec::new();
+    for path in pure_files_of_migration() {
+        let text = fs::read_to_string(&path).unwrap();
+        let text = pure.iter().fold(text, |text, name| text.replace(name, ""));
+        let upwards = if path.ends_with("mod.rs") {
+            "super::"
+        } else {
+            "super::super"
+        };
+        for word in ["homing_", "crate::", "parking_lot", upwards] {
+            if text.contains(word) {
+                faults.push(format!("{}: {word}", path.display()));
+            }
+        }
+    }
+    say(&faults);
+}
+
 /// The manifests of the pure layers keep other crates out. This is for the standard library.
 #[test]
 fn the_pure_layers_are_pure() {
@@ -66,6 +99,7 @@ fn the_pure_layers_are_pure() {
         .chain(files("src/wire", "rs"))
         .chain(files("src/mail", "rs"))
         .chain(files("src/api", "rs"))
+        .chain(pure_files_of_migration())
     {
         for (at, line) in fs::read_to_string(&path).unwrap().lines().enumerate() {
             if line.trim_start().starts_with("//") {

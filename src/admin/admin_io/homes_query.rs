@@ -146,7 +146,7 @@ impl PendingAnswer {
             suspension: record.map(|it| reason_and_operator(it).0.to_owned()),
             is_saved: records.is_saved(RecordKind::Suspension, key),
             sessions: (self.daemon.mail.registry).count_sessions(EndSessions::Suspended(key))
-                + self.daemon.mail.copies.running(key)
+                + self.daemon.copies.running(key)
                 + usize::from(is_being_kicked),
             user,
         }

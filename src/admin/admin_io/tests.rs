@@ -82,6 +82,7 @@ impl Stage {
         let read = parking_lot::Mutex::new(read);
         let daemon = DaemonHandles {
             mail: Arc::default(),
+            copies: Arc::new(homing_migration::Copies::new(&Default::default())),
             state_disk: Arc::default(),
             process: Arc::new(crate::ProcessRecord::new("homing.toml".as_ref())),
             verdict: Default::default(),

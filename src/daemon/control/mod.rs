@@ -85,6 +85,7 @@ use homing_dovecot::cores::Message;
 use homing_dovecot::lookup_service::LookupService;
 use homing_dovecot::sessions;
 use homing_dovecot::upgrade::TransferredRelay;
+use homing_migration::Copies;
 use homing_os::{executor, threads};
 use homing_proxy::config::ServiceBuilder;
 use homing_proxy::{MailProxy, MailThreads};
@@ -421,6 +422,7 @@ fn prepare_operator(
         ring_history: Arc::clone(&handles.ring_history),
         health: Arc::clone(&handles.health),
         mail: Arc::clone(&handles.own),
+        copies: Arc::new(Copies::new(&handles.own)),
         user_map: Arc::clone(&handles.user_map),
         state_disk: Arc::clone(&handles.state_disk),
         process: Arc::clone(&handles.process),

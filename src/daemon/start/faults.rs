@@ -356,6 +356,7 @@ fn files(
             .err()
             .map(Box::from),
     ];
+    warnings.extend(homing_migration::migration_login_warning(settings));
     let refusals = errors
         .into_iter()
         .flatten()

@@ -73,6 +73,11 @@ impl BackendLogin {
         self
     }
 
+    /// The dialogue before the login: greeting, capabilities and STARTTLS.
+    pub fn dialogue(&mut self) -> &mut BackendDialogue {
+        &mut self.context().backend
+    }
+
     /// The login's context, for what only the session knows.
     pub(crate) fn context(&mut self) -> &mut LoginContext {
         &mut self.login

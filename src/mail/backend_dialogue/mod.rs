@@ -110,7 +110,7 @@ pub enum Progress<T> {
 
 impl<T, E> Progress<Result<T, E>> {
     /// Converts a step for an inquiry with errors of its own, each of which is its last answer.
-    pub(crate) fn or_failure(step: Result<Progress<T>, E>) -> Self {
+    pub fn or_failure(step: Result<Progress<T>, E>) -> Self {
         match step {
             Ok(Progress::Pending) => Progress::Pending,
             Ok(Progress::StartTls) => Progress::StartTls,

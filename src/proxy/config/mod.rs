@@ -28,7 +28,6 @@ use parking_lot::Mutex;
 use self::routed_service::RoutedService;
 use crate::auth::password_check::PasswordCheck;
 use crate::auth::penalties::SharedPenalties;
-use crate::backend::copies::migration_login_warning;
 use crate::backend::doveadm_passwords::{doveadm_passwords, doveadm_warning};
 use crate::backend::link::BackendLink;
 use crate::backend::pool::{Group, ListenerSpec, Pool, group_of};
@@ -243,7 +242,6 @@ pub fn own_certificate_file(settings: &Config) -> Option<StoredFile> {
 /// One cannot be used: which, and why.
 pub fn check_auth(settings: &Config) -> Result<Vec<String>, SetupError> {
     let mut warnings = Vec::from_iter(doveadm_warning(settings));
-    warnings.extend(migration_login_warning(settings));
     if !serves_mail(settings) {
         return Ok(warnings);
     }

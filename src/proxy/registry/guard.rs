@@ -14,7 +14,7 @@ use super::session::{Extras, LiveSession, SessionInfo};
 use crate::token::Token;
 
 /// A session as its thread holds it. Dropping it ends the session in the registry.
-pub(crate) struct SessionGuard {
+pub struct SessionGuard {
     live: Arc<LiveSession>,
     registry: Arc<Registry>,
 }

@@ -50,16 +50,16 @@ use parking_lot::Mutex;
 
 pub(crate) use command::{CommandSender, KickCommand, SessionCommand};
 pub use ending::EndedSessions;
-pub(crate) use guard::SessionGuard;
+pub use guard::SessionGuard;
 pub use index::SessionIndex;
 use login_turns::LoginTurns;
 pub(crate) use logins::LoginGuard;
 use logins::PendingLogins;
 pub(crate) use owner::SessionOwner;
-pub(crate) use places::UserPlaces;
+pub use places::UserPlaces;
 pub use predecessor::Predecessor;
-pub(crate) use session::{Extras, PENDING_LOGIN};
-pub use session::{ListPosition, LiveSession, SessionInfo, SessionProtocol};
+pub(crate) use session::PENDING_LOGIN;
+pub use session::{Extras, ListPosition, LiveSession, SessionInfo, SessionProtocol};
 
 /// The sessions and logins of all mail threads. The registry exists, and is empty, where no mail is served.
 #[derive(Default)]

@@ -10,9 +10,12 @@ use homing_wire::identity::BackendId;
 use super::Registry;
 
 /// The shared user table, with one thread's cache of the snapshot.
-pub(crate) struct UserPlaces<'a> {
+pub struct UserPlaces<'a> {
+    /// The sessions of this proxy.
     pub registry: &'a Registry,
+    /// Where users live.
     pub user_table: &'a UserTable,
+    /// The thread's cache.
     pub snapshot: &'a mut SnapshotCache,
 }
 

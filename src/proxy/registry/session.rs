@@ -165,7 +165,7 @@ impl ListPosition {
 
 /// What few sessions have.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Extras<'a> {
+pub struct Extras<'a> {
     /// The name of a doveadm command.
     pub command: Option<&'a str>,
     /// The name by which the user is placed. It is kept only if it does not follow from [`SessionInfo::user`]. Empty: it
@@ -258,7 +258,7 @@ impl LiveSession {
 
     /// What the rules of the registry know of the session.
     #[inline]
-    pub(crate) fn registered(&self) -> Registered<'_> {
+    pub fn registered(&self) -> Registered<'_> {
         self.about.registered(self.is_kicked.load(Ordering::SeqCst))
     }
 

@@ -37,6 +37,19 @@ impl Registry {
         is_admitted.then(|| self.enter_with(owner, about, extras, id, since))
     }
 
+    /// Enters a migration's copy as a task. `None`: a move of the user holds up new tasks.
+    ///
+    /// The caller must take the [`homing_core::registry::second_look`]. It gets no commands, and so must watch
+    /// [`SessionGuard::is_kicked`] and the user's place.
+    pub fn enter_copy(
+        self: &Arc<Self>,
+        about: SessionInfo,
+        extras: Extras<'_>,
+        since: Mono,
+    ) -> Option<SessionGuard> {
+        self.enter_task(SessionOwner::Copy, about, extras, "migrate", since)
+    }
+
     /// A user is to move: no new task begins for a while. Returns the oldest task that is under way.
     pub fn stop_new_tasks(&self, user: UserHash) -> Option<LocalTask> {
         let now = clock::mono();

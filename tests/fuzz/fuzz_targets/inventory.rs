@@ -3,11 +3,11 @@
 #![no_main]
 
 use homing_mail::Protocol;
-use homing_mail::inventory::imap::{self, Namespaces};
-use homing_mail::inventory::{
+use homing_migration::inventory::imap::{self, Namespaces};
+use homing_migration::inventory::{
     Comparison, Folder, INBOX, InventoryError, MailInventory, Properties,
 };
-use homing_mail::mailbox_client::{Reply, ReplyFramer};
+use homing_migration::mailbox_client::{Reply, ReplyFramer};
 use libfuzzer_sys::fuzz_target;
 
 fn first_reply(protocol: Protocol, bytes: &[u8], piece: usize) -> Option<Reply> {

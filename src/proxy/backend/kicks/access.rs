@@ -21,16 +21,19 @@ use homing_dial::backend::{DialPlan, Dialer, TlsPlan, UpstreamTls};
 use homing_wire::identity::{BackendId, BackendService};
 
 /// The ports, passwords and TLS of all backends, in one version of the configuration.
-pub(crate) struct DoveadmAccess {
+pub struct DoveadmAccess {
     link: Arc<BackendLink>,
     passwords: Arc<DoveadmPasswords>,
     secured: Arc<Secured>,
 }
 
 /// All that a connection to one backend needs.
-pub(in crate::backend) struct DoveadmDial<'a> {
+pub struct DoveadmDial<'a> {
+    /// The dialogue, which has the password.
     pub client: DoveadmClient,
+    /// Opens the connection.
     pub dialer: Dialer<'a>,
+    /// The port, the PROXY header and the TLS.
     pub plan: DialPlan,
     /// The password is sent only within TLS.
     pub has_tls: bool,
@@ -38,7 +41,7 @@ pub(in crate::backend) struct DoveadmDial<'a> {
 
 impl DoveadmAccess {
     /// Sets up the access to backends. `None`: no backend has a doveadm port, or a login for migrations.
-    pub fn new(
+    pub(crate) fn new(
         link: &Arc<BackendLink>,
         passwords: &Arc<DoveadmPasswords>,
         secured: &Arc<Secured>,
@@ -51,7 +54,7 @@ impl DoveadmAccess {
     }
 
     /// Reads the doveadm settings for a proxy without mail listeners. A file that cannot be used is logged.
-    pub fn read(config: &Config) -> Option<DoveadmAccess> {
+    pub(crate) fn read(config: &Config) -> Option<DoveadmAccess> {
         if !administers_backends(config) {
             return None;
         }
@@ -68,7 +71,7 @@ impl DoveadmAccess {
     }
 
     /// Whether the backends of two tags have the same password.
-    pub(in crate::backend) fn have_same_password(&self, one: &[u8], other: &[u8]) -> bool {
+    pub fn have_same_password(&self, one: &[u8], other: &[u8]) -> bool {
         let [one, other] = [one, other].map(|tag| {
             let link = self.link.of_tag(str::from_utf8(tag).ok());
             self.passwords.of_backend(link.tag())
@@ -80,7 +83,7 @@ impl DoveadmAccess {
     ///
     /// # Errors
     /// The tag has no port or no password.
-    pub(in crate::backend) fn dial<'a>(
+    pub(super) fn dial<'a>(
         &'a self,
         backend: BackendId,
         tag: &[u8],
@@ -98,8 +101,8 @@ impl DoveadmAccess {
     /// required wherever the settings require TLS for logins.
     ///
     /// # Errors
-    /// As [`DoveadmAccess::dial`].
-    pub(in crate::backend) fn dial_for_copy<'a>(
+    /// The tag has no port or no password.
+    pub fn dial_for_copy<'a>(
         &'a self,
         backend: BackendId,
         tag: &[u8],
@@ -129,7 +132,7 @@ impl DoveadmAccess {
     }
 
     /// How kicks and migrations reach a backend, as far as they use TLS.
-    pub fn plans_with_tls(&self, backend: BackendId, snapshot: &Snapshot) -> Vec<DialPlan> {
+    pub(crate) fn plans_with_tls(&self, backend: BackendId, snapshot: &Snapshot) -> Vec<DialPlan> {
         let link = self.link.to(backend, snapshot);
         let tag = link.tag().unwrap_or_default().as_bytes();
         let mut dials = vec![self.dial(backend, tag, snapshot)];
@@ -141,17 +144,17 @@ impl DoveadmAccess {
     }
 
     /// The settings for the backends of a tag.
-    pub(in crate::backend) fn config(&self, tag: &[u8]) -> &Config {
+    pub fn config(&self, tag: &[u8]) -> &Config {
         self.link.of_tag(str::from_utf8(tag).ok()).config()
     }
 
     /// The dialer of all these connections.
-    pub(in crate::backend) fn dialer<'a>(&'a self, snapshot: &'a Snapshot) -> Dialer<'a> {
+    pub fn dialer<'a>(&'a self, snapshot: &'a Snapshot) -> Dialer<'a> {
         self.link.inquiry_dialer(&snapshot.locators)
     }
 
     /// How a migration reaches a mail protocol of a backend: as a client's login does. `needs_tls`: whether any does.
-    pub(in crate::backend) fn plan_login(
+    pub fn plan_login(
         &self,
         backend: BackendId,
         protocol: Protocol,
@@ -171,12 +174,7 @@ impl DoveadmAccess {
     }
 
     /// Whether a login fails at this backend without TLS. `route`: what the auth service says of the user.
-    pub(in crate::backend) fn logins_need_tls(
-        &self,
-        backend: BackendId,
-        tag: &[u8],
-        route: Option<&Route>,
-    ) -> bool {
+    pub fn logins_need_tls(&self, backend: BackendId, tag: &[u8], route: Option<&Route>) -> bool {
         let config = self.config(tag);
         // TLS at one port of the mailbox server counts for all, so the port does not matter.
         let usual =

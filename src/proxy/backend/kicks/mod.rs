@@ -32,10 +32,10 @@ use homing_os::mailbox::Mailbox;
 use homing_wire::identity::BackendId;
 
 use crate::registry::{LiveSession, Registry};
-pub(crate) use access::DoveadmAccess;
+pub use access::{DoveadmAccess, DoveadmDial};
 pub use returns::ReturnCheck;
 use returns::ReturnGuard;
-pub(super) use returns::tag_of;
+pub use returns::tag_of;
 
 /// What the thread is asked to do.
 enum KickRequest {
@@ -55,7 +55,7 @@ pub struct BackendKicks {
 
 impl BackendKicks {
     /// The access to backends by doveadm. `None`: no backend has a doveadm port, or another process has taken over.
-    pub(super) fn access(&self) -> Option<Arc<DoveadmAccess>> {
+    pub fn access(&self) -> Option<Arc<DoveadmAccess>> {
         self.access.load_full()
     }
 

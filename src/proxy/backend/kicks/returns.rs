@@ -71,7 +71,7 @@ impl BackendKicks {
 }
 
 /// The name of a backend's tag. `None`: the backend is not in the list.
-pub(in crate::backend) fn tag_of(backend: BackendId, snapshot: &Snapshot) -> Option<&[u8]> {
+pub fn tag_of(backend: BackendId, snapshot: &Snapshot) -> Option<&[u8]> {
     let mut backends = snapshot.backends.iter().flatten();
     let id = backends.find(|view| view.id == backend)?.shown.tag;
     let named = snapshot.tags.iter().find(|tag| *tag.1 == id);

@@ -20,13 +20,13 @@ mod proof;
 use std::collections::BTreeSet;
 use std::{panic, thread};
 
-use homing_mail::inventory::doveadm::Detail;
-use homing_mail::inventory::{Correction, InventoryError, MailInventory, Properties, Sharer};
 use homing_os::wiping_allocator::wipe_freed_memory;
 use homing_wire::copy::{DifferenceKind, StartCopy};
 
 use super::CopyError;
 use super::backends::{Caller, CopyBackend};
+use crate::inventory::doveadm::Detail;
+use crate::inventory::{Correction, InventoryError, MailInventory, Properties, Sharer};
 pub(super) use client_view::ClientView;
 pub(super) use doveadm_session::DoveadmSession;
 pub(super) use doveadm_view::DoveadmView;

@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_mail::inventory::doveadm::Detail;
-use homing_mail::inventory::{Comparison, Correction, Difference, Property};
 use homing_wire::copy::DifferenceKind::{self, Acl, Metadata, Sieve, Subscriptions, Uidls};
 use homing_wire::copy::{CopyMethod, CopyStatus, StartCopy};
 use homing_wire::words::first_few;
 
 use super::CopyError;
 use super::account::{View, both};
+use crate::inventory::doveadm::Detail;
+use crate::inventory::{Comparison, Correction, Difference, Property};
 
 /// Each kind of properties, and the words for a run that has not seen it.
 const PROPERTIES: [(DifferenceKind, &str); 5] = [

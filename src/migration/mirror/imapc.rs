@@ -9,8 +9,8 @@ use homing_wire::copy::DifferenceKind;
 
 use super::namespaces::NamespaceOptions;
 use super::{Mirror, PROBE, word};
-use crate::backend::copies::CopyError;
-use crate::backend::copies::account::{Account, ClientView, DoveadmView};
+use crate::CopyError;
+use crate::account::{Account, ClientView, DoveadmView};
 
 /// Where the namespace of the manual shows the source's POP3 mailbox.
 const POP3_MAILBOX: &str = "POP3-MIGRATION/INBOX";

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use homing_mail::inventory::INBOX;
-
 use super::{Mirror, further_namespaces};
-use crate::backend::copies::CopyError;
-use crate::backend::copies::account::{ClientView, DoveadmView};
+use crate::CopyError;
+use crate::account::{ClientView, DoveadmView};
+use crate::inventory::INBOX;
 
 /// The options of dsync for each namespace of the target that gets folders. Between two Dovecots there are none.
 #[derive(Default)]

@@ -6,11 +6,11 @@ use homing_dial::backend::UpstreamError;
 use homing_mail::doveadm::{CommandAnswer, DoveadmClient, DoveadmError, DoveadmReply};
 
 use super::maildir_fault;
-use crate::backend::copies::CopyError;
-use crate::backend::copies::backends::{Caller, CopyBackend};
-use crate::backend::copies::connection::{Connection, ConnectionError};
+use crate::CopyError;
+use crate::backends::{Caller, CopyBackend};
+use crate::connection::{Connection, ConnectionError};
 
-pub(in crate::backend::copies) struct DoveadmSession<'a> {
+pub(crate) struct DoveadmSession<'a> {
     connection: Connection<'a, DoveadmClient>,
     /// The backend and its port, for messages.
     place: String,

@@ -12,10 +12,10 @@ use homing_core::{Mono, UserKey, Via};
 use homing_dial::backend::FENCED;
 use homing_mail::routed::RoutedProtocol;
 use homing_os::clock;
+use homing_proxy::registry::{Extras, SessionGuard, SessionInfo, UserPlaces};
 
 use super::backends::CopyBackend;
 use super::{CopyError, Tier};
-use crate::registry::{Extras, SessionGuard, SessionInfo, SessionOwner, UserPlaces};
 
 /// How long a move, or a ring that is not synced, is waited for.
 const PATIENCE: u64 = 10 * Mono::SECOND;
@@ -75,8 +75,7 @@ impl PlaceHold {
             mailbox: Some(name.as_bytes()),
         };
         let now = clock::mono();
-        let Some(session) = registry.enter_task(SessionOwner::Copy, about, extras, "migrate", now)
-        else {
+        let Some(session) = registry.enter_copy(about, extras, now) else {
             return Ok(None);
         };
         let entered = session.live().registered();

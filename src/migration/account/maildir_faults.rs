@@ -9,7 +9,7 @@ const REMEDIES: [(&str, &str); 1] = [(
 )];
 
 /// The log line that names the file, and the remedy. `None`: the command has met no such fault.
-pub(in crate::backend::copies) fn maildir_fault(answer: &CommandAnswer) -> Option<String> {
+pub(crate) fn maildir_fault(answer: &CommandAnswer) -> Option<String> {
     REMEDIES.iter().find_map(|(words, remedy)| {
         let line = answer.lines_with(words).next()?;
         Some(format!("{line}. {remedy}"))

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use homing_core::pairs::PairRole;
 use homing_mail::check::Route;
-use homing_mail::inventory::doveadm::Detail;
 use homing_settings::mail::administers_backends;
 use homing_wire::copy::{CopyMethod, CopyStatus, CopyStep, StartCopy};
 use homing_wire::identity::BackendId;
@@ -15,6 +14,7 @@ use super::account::{Account, ClientView, DoveadmSession, DoveadmView, View, bot
 use super::backends::{Caller, CopyBackend};
 use super::transfer::{Transfer, repeated};
 use super::{CopyError, Tier, auth, home, privacy, sharing};
+use crate::inventory::doveadm::Detail;
 
 /// A large directory takes minutes to list its users.
 const LISTING_LIMIT: Duration = Duration::from_secs(600);

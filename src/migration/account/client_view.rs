@@ -3,20 +3,20 @@
 use std::collections::BTreeSet;
 
 use homing_mail::Protocol;
-use homing_mail::inventory::doveadm::Detail;
-use homing_mail::inventory::imap::{self, Namespaces};
-use homing_mail::inventory::{
-    Correction, Folder, INBOX, InventoryError, MailInventory, Properties, Property, Sharer,
-};
-use homing_mail::mailbox_client::{Reply, Value, quoted};
 use homing_wire::copy::DifferenceKind;
 
 use super::mail_session::{LoginFailure, MailSession};
 use super::{Account, Rejection, View};
-use crate::backend::copies::CopyError;
+use crate::CopyError;
+use crate::inventory::doveadm::Detail;
+use crate::inventory::imap::{self, Namespaces};
+use crate::inventory::{
+    Correction, Folder, INBOX, InventoryError, MailInventory, Properties, Property, Sharer,
+};
+use crate::mailbox_client::{Reply, Value, quoted};
 
 /// An account as the user's clients see it.
-pub(in crate::backend::copies) struct ClientView<'a> {
+pub(crate) struct ClientView<'a> {
     pub account: Account<'a>,
     pub namespaces: Namespaces,
     /// The IMAP port has TLS.

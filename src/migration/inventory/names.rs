@@ -4,10 +4,10 @@ use base64::Engine;
 use base64::alphabet::IMAP_MUTF7;
 use base64::engine::GeneralPurpose;
 use base64::engine::general_purpose::NO_PAD;
+use homing_mail::shown;
 use unicode_normalization::UnicodeNormalization;
 
 use super::INBOX;
-use crate::text::shown;
 
 const MODIFIED_BASE64: GeneralPurpose = GeneralPurpose::new(&IMAP_MUTF7, NO_PAD);
 

@@ -4,12 +4,12 @@ use std::fmt::Display;
 use std::io::ErrorKind;
 
 use homing_dial::backend::UpstreamError;
-use homing_mail::mailbox_client::{ClientError, MailboxClient, Reply};
 use homing_mail::{Protocol, shown};
 
 use super::Account;
-use crate::backend::copies::CopyError;
-use crate::backend::copies::connection::{Connection, ConnectionError};
+use crate::CopyError;
+use crate::connection::{Connection, ConnectionError};
+use crate::mailbox_client::{ClientError, MailboxClient, Reply};
 
 /// Why there is no session. Each has the words for the operator.
 pub(super) enum LoginFailure {

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use homing_mail::shown;
+
 use super::{Naming, Properties, Property};
-use crate::text::shown;
 
 /// Most levels of a folder's name that an owner's name may span, as `ann.lee@mail.example.co.uk` does with dots.
 const MAX_OWNER_LEVELS: usize = 8;

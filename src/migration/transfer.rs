@@ -2,10 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use homing_mail::inventory::doveadm::Detail;
-use homing_mail::inventory::{
-    Comparison, Difference, Folder, History, INBOX, MailInventory, Properties,
-};
 use homing_wire::copy::{CopyMethod, CopyStatus, DifferenceKind, StartCopy};
 use homing_wire::words::first_few;
 
@@ -14,6 +10,8 @@ use super::findings::{Findings, uncorrected};
 use super::first_passes::TargetState;
 use super::mirror::{Mirror, Scope, further_namespaces, top_level};
 use super::{CopyError, home};
+use crate::inventory::doveadm::Detail;
+use crate::inventory::{Comparison, Difference, Folder, History, INBOX, MailInventory, Properties};
 
 /// How often a mailbox is read whose answers do not fit each other. A user who works may delete mail between two of them.
 const READINGS: usize = 3;

@@ -4,11 +4,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use homing_mail::shown;
 use homing_wire::copy::DifferenceKind;
 use homing_wire::words::first_few;
 
 use super::{Comparison, Difference, INBOX, MailInventory, Naming};
-use crate::text::shown;
 
 /// If all UIDLs of a larger INBOX have changed, the cause is a setting, and another copy would not help.
 const MAX_ARRIVALS: usize = 100;

@@ -16,12 +16,12 @@ use std::time::Duration;
 
 use homing_mail::Secret;
 use homing_mail::doveadm::CommandAnswer;
-use homing_mail::inventory::doveadm::{PERSONAL_FOLDERS, column};
-use homing_mail::inventory::{FolderId, INBOX};
 use homing_os::clock;
 
 use super::account::{Account, DoveadmView, View, maildir_fault};
 use super::{CopyError, home};
+use crate::inventory::doveadm::{PERSONAL_FOLDERS, column};
+use crate::inventory::{FolderId, INBOX};
 use namespaces::NamespaceOptions;
 pub(super) use placement::{further_namespaces, top_level};
 

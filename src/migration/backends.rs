@@ -9,13 +9,13 @@ use homing_core::Mono;
 use homing_dial::backend::TlsPlan;
 use homing_mail::check::Route;
 use homing_os::clock;
+use homing_proxy::{DoveadmAccess, tag_of};
 use homing_wire::identity::BackendId;
 
 use super::hold::PlaceHold;
 use super::login::MigrationLogin;
 use super::privacy::{BackendPrivacy, PortTls};
 use super::{CopyError, Tier};
-use crate::backend::kicks::{DoveadmAccess, tag_of};
 
 /// A backend that takes part in a copy.
 pub(super) struct CopyBackend {

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use homing_mail::shown;
 use homing_wire::line::{fields, unescape};
 
 use super::{
     Folder, INBOX, InventoryError, MailInventory, Message, Properties, Property, hash, hash_flags,
     number,
 };
-use crate::text::shown;
 
 /// Shows the folders whose names or patterns follow. Dovecot prints the values in an order of its own.
 pub const STATUS: [&str; 3] = ["mailbox status", "--", "messages uidnext uidvalidity guid"];

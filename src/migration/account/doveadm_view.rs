@@ -3,13 +3,6 @@
 use std::collections::BTreeSet;
 
 use homing_mail::doveadm::CommandAnswer;
-use homing_mail::inventory::doveadm::{
-    BELOW_INBOX, Detail, PERSONAL_FOLDERS, STATUS, column, metadata_property, rows, single_value,
-};
-use homing_mail::inventory::imap::Namespaces;
-use homing_mail::inventory::{
-    Correction, INBOX, InventoryError, MailInventory, Properties, Property, Sharer,
-};
 use homing_mail::name::home_key;
 use homing_mail::shown;
 use homing_wire::copy::DifferenceKind;
@@ -17,10 +10,17 @@ use homing_wire::words::first_few;
 use serde_json::Value;
 
 use super::{Account, DoveadmSession, Rejection, View};
-use crate::backend::copies::CopyError;
+use crate::CopyError;
+use crate::inventory::doveadm::{
+    BELOW_INBOX, Detail, PERSONAL_FOLDERS, STATUS, column, metadata_property, rows, single_value,
+};
+use crate::inventory::imap::Namespaces;
+use crate::inventory::{
+    Correction, INBOX, InventoryError, MailInventory, Properties, Property, Sharer,
+};
 
 /// An account as doveadm shows it.
-pub(in crate::backend::copies) struct DoveadmView<'a> {
+pub(crate) struct DoveadmView<'a> {
     pub account: Account<'a>,
     /// Patterns for each further personal namespace that IMAP has named. Only so doveadm finds one with `list = no`.
     patterns: Vec<String>,

@@ -1,12 +1,12 @@
 //! Makes the target's INBOX fit the source's. dsync replaces any other folder that does not fit, but a Maildir's INBOX is
 //! its root, which Dovecot refuses to delete.
 
-use homing_mail::inventory::doveadm::{Detail, column};
-use homing_mail::inventory::{INBOX, MailInventory};
 use homing_mail::shown;
 
 use super::Mirror;
-use crate::backend::copies::CopyError;
+use crate::CopyError;
+use crate::inventory::doveadm::{Detail, column};
+use crate::inventory::{INBOX, MailInventory};
 
 /// imapc derives a folder's GUID from its name.
 const IMAPC_GUID: &str = "c92f64f79f0d1ed01e6d5b314f04886c";

@@ -1,8 +1,9 @@
 //! Where the reply to a command ends, in IMAP, POP3 and ManageSieve.
 
+use homing_mail::Protocol;
+use homing_mail::{shown, strip_prefix_ignore_case};
+
 use super::{ClientError, Value};
-use crate::Protocol;
-use crate::text::{shown, strip_prefix_ignore_case};
 
 /// The tag of each IMAP command, with its blank.
 pub(super) const TAG: &[u8] = b"homing ";

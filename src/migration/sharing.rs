@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_mail::inventory::MailInventory;
 use homing_wire::copy::{CopyStatus, DifferenceKind};
 
 use super::CopyError;
 use super::account::View;
+use crate::inventory::MailInventory;
 
 /// Most names that are looked up, since users write the ACLs. It also bounds the status.
 const MAX_NAMES: usize = 1000;

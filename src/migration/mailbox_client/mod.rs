@@ -11,15 +11,15 @@ mod value;
 
 use std::sync::Arc;
 
+use homing_mail::back::BackendLogin;
+use homing_mail::backend_dialogue::{BackendDialogue, DialogueError, Inquiry, Progress};
+use homing_mail::dialogue::backend::{BackendQuirks, Outcome, StartTls};
+use homing_mail::origin::Origin;
+use homing_mail::sasl::Credentials;
+use homing_mail::shown;
+use homing_mail::{Protocol, Refusal, Secret};
 use homing_wire::wiping::append;
 
-use crate::back::BackendLogin;
-use crate::backend_dialogue::{BackendDialogue, DialogueError, Inquiry, Progress};
-use crate::dialogue::backend::{BackendQuirks, Outcome, StartTls};
-use crate::origin::Origin;
-use crate::sasl::Credentials;
-use crate::text::shown;
-use crate::{Protocol, Refusal, Secret};
 pub use reply::{Reply, ReplyFramer};
 pub use value::{Value, quoted};
 
@@ -148,7 +148,7 @@ impl Inquiry for MailboxClient {
 
     fn dialogue(&mut self) -> Option<&mut BackendDialogue> {
         match &mut self.stage {
-            Stage::LoggingIn(login) => Some(&mut login.context().backend),
+            Stage::LoggingIn(login) => Some(login.dialogue()),
             Stage::Probing | Stage::LoggedIn => None,
         }
     }

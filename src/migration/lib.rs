@@ -15,6 +15,12 @@
 //! | `privacy` | whether a copy has TLS where logins need it |
 //! | `auth`, `home` | where an auth service and the map place the user |
 //! | `hold` | keeps the user's place at both backends |
+//! | [`inventory`] | what a user has at a backend, and how a copy differs from it |
+//! | [`mailbox_client`] | the dialogue by which Homing reads a mailbox |
+//!
+//! The last two are pure, as [`homing_mail`] is. `tests/tidy` checks that.
+
+#![forbid(unsafe_code)]
 
 mod account;
 mod auth;
@@ -24,7 +30,9 @@ mod findings;
 mod first_passes;
 mod hold;
 mod home;
+pub mod inventory;
 mod login;
+pub mod mailbox_client;
 mod mirror;
 mod privacy;
 mod sharing;
@@ -39,15 +47,15 @@ use homing_mail::name::home_key;
 use homing_os::sandbox::{self, Files};
 use homing_os::wiping_allocator::wipe_freed_memory;
 use homing_os::{clock, random};
+use homing_proxy::registry::Registry;
+use homing_proxy::{BackendKicks, MailProxy};
 use homing_user_table::UserTable;
 use homing_wire::copy::{CopyState, CopyStatus, CopyStep, StartCopy};
 use homing_wire::identity::BackendId;
 use parking_lot::Mutex;
 
-use super::kicks::BackendKicks;
-use crate::registry::Registry;
 use first_passes::FirstPasses;
-pub(crate) use login::migration_login_warning;
+pub use login::migration_login_warning;
 
 /// Most steps at a time: twice the highest `--parallel`.
 const MAX_RUNNING: usize = 512;
@@ -96,10 +104,11 @@ pub struct Copies {
 }
 
 impl Copies {
-    pub(crate) fn new(registry: Arc<Registry>, backend_kicks: Arc<BackendKicks>) -> Copies {
+    /// No step runs yet. Steps stay with their process, so an upgrade hands nothing over.
+    pub fn new(proxy: &MailProxy) -> Copies {
         Copies {
-            registry,
-            backend_kicks,
+            registry: Arc::clone(&proxy.registry),
+            backend_kicks: Arc::clone(&proxy.backend_kicks),
             jobs: Mutex::default(),
             first_passes: FirstPasses::default(),
         }

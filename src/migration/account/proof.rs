@@ -3,13 +3,13 @@
 //! The copy and the comparison use the same login, so both could agree on a wrong view.
 
 use homing_mail::Protocol;
-use homing_mail::inventory::imap;
 use homing_os::random;
 use homing_wire::copy::DifferenceKind;
 
 use super::Account;
 use super::mail_session::{LoginFailure, MailSession};
-use crate::backend::copies::CopyError;
+use crate::CopyError;
+use crate::inventory::imap;
 
 const NO_MAILBOX: &str = "If the account has no mailbox, as Cyrus allows, set a home record instead \
                           (docs/guides/home-records.md)";

@@ -39,7 +39,7 @@ impl MigrationLogin {
 }
 
 /// Why the logins of a configuration cannot be used. That stops migrations, and no mail service.
-pub(crate) fn migration_login_warning(config: &Config) -> Option<String> {
+pub fn migration_login_warning(config: &Config) -> Option<String> {
     let tags = config.own_tags().map(|(_, own)| own);
     let all = Vec::from_iter(tags.chain([config.clone()]));
     if all.iter().all(|own| own.migration_password_file.is_none()) {

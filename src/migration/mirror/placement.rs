@@ -5,24 +5,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_mail::inventory::INBOX;
-use homing_mail::inventory::doveadm::column;
 use homing_mail::shown;
 
 use super::PROBE;
-use crate::backend::copies::CopyError;
-use crate::backend::copies::account::{DoveadmSession, DoveadmView};
+use crate::CopyError;
+use crate::account::{DoveadmSession, DoveadmView};
+use crate::inventory::INBOX;
+use crate::inventory::doveadm::column;
 
 const SEPARATORS: [char; 2] = ['/', '.'];
 
 /// The part of a name that could be a further namespace: its first level, or the first one below INBOX.
-pub(in crate::backend::copies) fn top_level(name: &str) -> Option<&str> {
+pub(crate) fn top_level(name: &str) -> Option<&str> {
     let mut starts = name.match_indices(SEPARATORS).map(|(end, _)| &name[..end]);
     starts.find(|start| *start != INBOX)
 }
 
 /// The `names` that are further namespaces at the target, each with its prefix. Refuses the user if one is not personal.
-pub(in crate::backend::copies) fn further_namespaces<'n>(
+pub(crate) fn further_namespaces<'n>(
     target: &DoveadmView<'_>,
     names: impl IntoIterator<Item = &'n str>,
 ) -> Result<BTreeMap<&'n str, String>, CopyError> {
