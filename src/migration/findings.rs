@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use homing_mail::shown;
 use homing_wire::copy::DifferenceKind::{self, Acl, Metadata, Sieve, Subscriptions, Uidls};
 use homing_wire::copy::{CopyMethod, CopyStatus, StartCopy};
 use homing_wire::words::first_few;
 
 use super::CopyError;
-use super::account::{View, both};
+use super::account::{Compilation, View, both};
 use crate::inventory::doveadm::Detail;
-use crate::inventory::{Comparison, Correction, Difference, Property};
+use crate::inventory::{Comparison, Correction, Difference, Properties, Property};
 
 /// Each kind of properties, and the words for a run that has not seen it.
 const PROPERTIES: [(DifferenceKind, &str); 5] = [
@@ -30,8 +31,9 @@ const PROPERTIES: [(DifferenceKind, &str); 5] = [
 ];
 const OLD_NAMES: &str =
     "where Sieve files mail (a script names a folder by the old prefix or separator): correct it";
-const SCRIPT_FILE: &str =
-    "the text of an active Sieve script that is a plain file (dsync keeps the newer one)";
+const SCRIPT_FILE: &str = "the text of an active Sieve script that is a plain file (dsync keeps the newer one), and whether it compiles";
+const UNTRIED_SCRIPT: &str =
+    "whether the active Sieve script compiles (the new backend has not let Homing try it)";
 
 /// The result of one comparison, by all views.
 #[derive(Default)]
@@ -42,6 +44,8 @@ pub(super) struct Findings {
     messages: u64,
     /// Further things that were not compared.
     gaps: BTreeSet<&'static str>,
+    /// The target has judged the active Sieve script.
+    has_tried_script: bool,
 }
 
 impl Findings {
@@ -89,13 +93,56 @@ impl Findings {
             left.into_iter()
                 .map(|correction| uncorrected(correction.difference, method)),
         );
-        if tried.is_empty() {
+        let [_, target] = views;
+        if !tried.is_empty() {
+            self.correct(target, &tried, &comparison, &wanted)?;
+        }
+        // A script that Homing has stored or activated was compiled for that.
+        match wanted.active_script() {
+            Some((name, text)) if found.active_script() == Some((name, text)) => {
+                self.try_script(target, name, text)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// dsync copies a script without compiling it, and one that does not compile filters nothing.
+    fn try_script(&mut self, target: &dyn View, name: &[u8], text: &[u8]) -> Result<(), CopyError> {
+        // ManageSieve rejects an empty script, although it is valid.
+        if self.has_tried_script || text.is_empty() {
             return Ok(());
         }
-        let [_, target] = views;
-        let rejections = target.correct(&tried)?;
+        match target.compile(text)? {
+            Compilation::Succeeded => {}
+            Compilation::Rejected(why) => {
+                let text = format!(
+                    "Sieve script {}: the new backend cannot compile it ({why})",
+                    shown(name)
+                );
+                self.differences.push(Difference::new(Sieve, text));
+            }
+            Compilation::Untried => {
+                self.gaps.insert(UNTRIED_SCRIPT);
+                return Ok(());
+            }
+        }
+        self.has_tried_script = true;
+        self.gaps.remove(UNTRIED_SCRIPT);
+        Ok(())
+    }
+
+    /// Makes corrections, and notes what still differs from the `wanted` properties.
+    fn correct(
+        &mut self,
+        target: &dyn View,
+        tried: &[Correction],
+        comparison: &Comparison<'_>,
+        wanted: &Properties,
+    ) -> Result<(), CopyError> {
+        let rejections = target.correct(tried)?;
         let kinds = BTreeSet::from_iter(tried.iter().map(|correction| correction.difference.kind));
-        let mut remaining = comparison.corrections(&wanted, &target.properties(&copy, &kinds)?);
+        let mut remaining =
+            comparison.corrections(wanted, &target.properties(comparison.copy(), &kinds)?);
         remaining.retain(|correction| kinds.contains(&correction.difference.kind));
         let outcomes = BTreeMap::from_iter(
             tried

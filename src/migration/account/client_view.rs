@@ -6,7 +6,7 @@ use homing_mail::Protocol;
 use homing_wire::copy::DifferenceKind;
 
 use super::mail_session::{LoginFailure, MailSession};
-use super::{Account, Rejection, View};
+use super::{Account, Compilation, Rejection, View};
 use crate::CopyError;
 use crate::inventory::doveadm::Detail;
 use crate::inventory::imap::{self, Namespaces};
@@ -359,6 +359,23 @@ impl View for ClientView<'_> {
             session.log_out();
         }
         Ok(rejections)
+    }
+
+    fn compile(&self, script: &[u8]) -> Result<Compilation, CopyError> {
+        let Some(mut session) =
+            self.optional_session(Protocol::ManageSieve, DifferenceKind::Sieve)?
+        else {
+            return Ok(Compilation::Untried);
+        };
+        let mut check = |script: &[u8]| session.ask(&[b"CHECKSCRIPT", &quoted(script)]);
+        // A server without the command would reject any script, and take the lines of a literal for commands.
+        let reply = check(b"keep;")?.is_ok.then(|| check(script)).transpose()?;
+        session.log_out();
+        Ok(match reply {
+            Some(reply) if reply.is_ok => Compilation::Succeeded,
+            Some(reply) => Compilation::Rejected(reply.status),
+            None => Compilation::Untried,
+        })
     }
 
     fn owners(&self, mail: &MailInventory) -> Result<BTreeSet<Sharer>, CopyError> {

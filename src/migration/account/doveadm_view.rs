@@ -9,7 +9,7 @@ use homing_wire::copy::DifferenceKind;
 use homing_wire::words::first_few;
 use serde_json::Value;
 
-use super::{Account, DoveadmSession, Rejection, View};
+use super::{Account, Compilation, DoveadmSession, PROBE, Rejection, View};
 use crate::CopyError;
 use crate::inventory::doveadm::{
     BELOW_INBOX, Detail, PERSONAL_FOLDERS, STATUS, column, metadata_property, rows, single_value,
@@ -253,6 +253,19 @@ fn status(session: &mut DoveadmSession<'_>, patterns: &[&str]) -> Result<Vec<u8>
     }
 }
 
+fn put_script(
+    session: &mut DoveadmSession<'_>,
+    name: &str,
+    script: &[u8],
+) -> Result<CommandAnswer, CopyError> {
+    // A backend without Sieve would take the script's lines for commands.
+    let listing = session.ask(&["sieve list"])?;
+    if !listing.is_ok() {
+        return Ok(listing);
+    }
+    session.ask_with_input(&["sieve put", "--", name], script)
+}
+
 /// Applies one correction. `None`: doveadm cannot set that.
 fn correct(
     session: &mut DoveadmSession<'_>,
@@ -263,14 +276,7 @@ fn correct(
     let answer = match (&correction.property, wanted) {
         (Property::Subscription(name), Some(_)) => session.ask(&["mailbox subscribe", "--", name]),
         (Property::Subscription(name), None) => session.ask(&["mailbox unsubscribe", "--", name]),
-        (Property::Script(name), Some(script)) => {
-            // A backend without Sieve would take the script's lines for commands.
-            let listing = session.ask(&["sieve list"])?;
-            match listing.is_ok() {
-                true => session.ask_with_input(&["sieve put", "--", name], script),
-                false => Ok(listing),
-            }
-        }
+        (Property::Script(name), Some(script)) => put_script(session, name, script),
         (Property::Script(name), None) => session.ask(&["sieve delete", "--", name]),
         (Property::ActiveScript, Some(_)) => session.ask(&["sieve activate", "--", &text]),
         (Property::ActiveScript, None) => session.ask(&["sieve deactivate"]),
@@ -349,6 +355,25 @@ impl View for DoveadmView<'_> {
             });
         }
         Ok(rejections)
+    }
+
+    /// doveadm compiles only what it stores. A probe that an interrupted step leaves is deleted by the next comparison.
+    fn compile(&self, script: &[u8]) -> Result<Compilation, CopyError> {
+        const REJECTIONS: [&str; 3] = [
+            "parse failed",
+            "validation failed",
+            "code generation failed",
+        ];
+        let session = &mut self.account.doveadm()?;
+        let answer = put_script(session, PROBE, script)?;
+        Ok(if answer.is_ok() {
+            session.values(&["sieve delete", "--", PROBE])?;
+            Compilation::Succeeded
+        } else if REJECTIONS.iter().any(|words| answer.mentions(words)) {
+            Compilation::Rejected(answer.error().replace(&format!("{PROBE}: "), ""))
+        } else {
+            Compilation::Untried
+        })
     }
 
     fn owners(&self, mail: &MailInventory) -> Result<BTreeSet<Sharer>, CopyError> {

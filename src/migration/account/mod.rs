@@ -32,6 +32,9 @@ pub(super) use doveadm_session::DoveadmSession;
 pub(super) use doveadm_view::DoveadmView;
 pub(super) use maildir_faults::maildir_fault;
 
+/// A name that no folder or script has, and no setting takes.
+pub(super) const PROBE: &str = "homing-probe-5f1c9a7e";
+
 /// The user of a request at one backend.
 #[derive(Clone, Copy)]
 pub(super) struct Account<'a> {
@@ -61,6 +64,15 @@ impl<'a> Account<'a> {
 /// Why a correction was not made. `None`: the backend has confirmed it.
 pub(super) type Rejection = Option<String>;
 
+/// What a backend says of a Sieve script.
+pub(super) enum Compilation {
+    Succeeded,
+    /// The script would not run, for this reason.
+    Rejected(String),
+    /// The backend has not judged the script.
+    Untried,
+}
+
 /// One way to look at an account.
 pub(super) trait View: Sync {
     /// At least the INBOX, if there is one, without messages.
@@ -78,6 +90,9 @@ pub(super) trait View: Sync {
 
     /// Tries each correction. The results are in their order.
     fn correct(&self, corrections: &[Correction]) -> Result<Vec<Rejection>, CopyError>;
+
+    /// Has the backend compile a Sieve script, with those that it includes. The user's scripts stay as they are.
+    fn compile(&self, script: &[u8]) -> Result<Compilation, CopyError>;
 
     /// The owners of the shared and public folders that the user sees.
     fn owners(&self, mail: &MailInventory) -> Result<BTreeSet<Sharer>, CopyError>;

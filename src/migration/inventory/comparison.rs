@@ -25,7 +25,8 @@ pub struct Difference {
 }
 
 impl Difference {
-    pub(super) fn new(kind: DifferenceKind, text: String) -> Difference {
+    /// One difference that concerns no folder.
+    pub fn new(kind: DifferenceKind, text: String) -> Difference {
         Difference {
             kind,
             text,
@@ -159,6 +160,11 @@ impl<'a> Comparison<'a> {
             copy.is_none()
         });
         self.surplus.extend(copies.into_values().flatten());
+    }
+
+    /// The inventory of the copy.
+    pub fn copy(&self) -> &'a MailInventory {
+        self.copy
     }
 
     /// The originals without a copy.

@@ -151,6 +151,15 @@ impl Properties {
         (has_others && !lost.is_empty()).then(|| changed_uidls(&lost, lost.len(), lasting.len()))
     }
 
+    /// The name and the text of the active Sieve script.
+    pub fn active_script(&self) -> Option<(&[u8], &[u8])> {
+        let name = self.values.get(&Property::ActiveScript)?;
+        let text = self.values.get(&Property::Script(
+            String::from_utf8_lossy(name).into_owned(),
+        ))?;
+        Some((name, text))
+    }
+
     /// Whether the backend has a value for it.
     pub fn contains(&self, property: &Property) -> bool {
         self.values.contains_key(property)

@@ -18,7 +18,7 @@ use homing_mail::Secret;
 use homing_mail::doveadm::CommandAnswer;
 use homing_os::clock;
 
-use super::account::{Account, DoveadmView, View, maildir_fault};
+use super::account::{Account, DoveadmView, PROBE, View, maildir_fault};
 use super::{CopyError, home};
 use crate::inventory::doveadm::{PERSONAL_FOLDERS, column};
 use crate::inventory::{FolderId, INBOX};
@@ -33,8 +33,6 @@ const MAX_RESTARTS: usize = 1000;
 const RESTARTS: [&str; 3] = ["Deleting mailbox", "Deleting: UID=", "Deleting UID="];
 /// Seconds for which dsync waits for the lock of another dsync. One that we have given up must not run much later.
 const LOCK_WAIT: &str = "1";
-/// A name that no folder has, and no setting takes.
-const PROBE: &str = "homing-probe-5f1c9a7e";
 /// The time between two counts of the messages that have arrived.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
