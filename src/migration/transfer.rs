@@ -36,6 +36,11 @@ impl<'a> Transfer<'a> {
             true => Some(both(accounts, ClientView::open)?),
             false => None,
         };
+        if let Some([source, _]) = &clients
+            && method == CopyMethod::Imapc
+        {
+            source.settle_uids()?;
+        }
         let doveadm = [0, 1].map(|side| {
             DoveadmView::new(
                 accounts[side],

@@ -66,6 +66,27 @@ impl<'a> ClientView<'a> {
         Ok(folder)
     }
 
+    /// Selects the folders that Courier has never opened. Until then their UIDVALIDITY is the present time.
+    ///
+    /// That clears only `\Recent`. EXAMINE leaves each folder again, since CLOSE would expunge `\Deleted` mail.
+    pub fn settle_uids(&self) -> Result<(), CopyError> {
+        let mut session = self.account.log_in(Protocol::Imap)?;
+        if session
+            .expect(&[b"EXAMINE INBOX"])?
+            .code("UIDNEXT")
+            .is_none()
+        {
+            for name in self.personal_folders(&mut session)?.iter().map(quoted) {
+                if imap::seems_never_selected(&session.ask(&[b"EXAMINE", &name])?) {
+                    session.ask(&[b"SELECT", &name])?;
+                    session.ask(&[b"EXAMINE", &name])?;
+                }
+            }
+        }
+        session.log_out();
+        Ok(())
+    }
+
     /// The names at the top of the personal folders that have children. Fails if imapc would miss a folder.
     pub fn top_levels(&self) -> Result<BTreeSet<String>, CopyError> {
         let mut session = self.account.log_in(Protocol::Imap)?;

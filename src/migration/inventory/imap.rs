@@ -184,6 +184,19 @@ pub fn uid_next(reply: &Reply) -> Option<u64> {
     response.get(1)?.items().get(1)?.text()?.parse().ok()
 }
 
+/// Whether the reply to EXAMINE may be Courier's for a folder that no client has selected. Courier tells no UIDNEXT, and
+/// each message is recent until a SELECT.
+pub fn seems_never_selected(reply: &Reply) -> bool {
+    let count = |keyword| {
+        reply
+            .numbered(keyword)
+            .last()
+            .flatten()
+            .map(|(count, _)| count)
+    };
+    reply.is_ok && reply.code("UIDNEXT").is_none() && count("RECENT") == count("EXISTS")
+}
+
 fn standard_rights(rights: &Value) -> Option<String> {
     let rights = rights.astring()?;
     Some(

@@ -349,3 +349,19 @@ fn only_a_uidl_that_outlasts_the_mirror_can_be_altered() {
         "1 of 2 POP3 UIDLs have changed (c)"
     );
 }
+
+#[test]
+fn only_a_folder_without_uidnext_and_old_mail_needs_a_select() {
+    for (text, expected) in [
+        ("* 2 EXISTS\n* 2 RECENT", true),
+        ("* 0 EXISTS\n* 0 RECENT", true),
+        ("* 2 EXISTS\n* 1 RECENT", false),
+        ("* 2 EXISTS\n* 2 RECENT\n* OK [UIDNEXT 3]", false),
+    ] {
+        let examined = Reply {
+            is_ok: true,
+            ..reply(text)
+        };
+        assert_eq!(imap::seems_never_selected(&examined), expected, "{text}");
+    }
+}
