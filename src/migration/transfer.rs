@@ -214,7 +214,12 @@ impl<'a> Transfer<'a> {
             if discards {
                 discard_damaged(&mirror, &due)?;
             }
-            self.mirror_account(&mirror, Scope::All, &state.apart)?;
+            self.mirror_account(
+                &mirror,
+                &self.views()[0].outline()?,
+                Scope::All,
+                &state.apart,
+            )?;
             for folder in BTreeSet::from_iter(
                 due.iter()
                     .filter_map(|difference| difference.folder.as_ref()),
@@ -248,7 +253,7 @@ impl<'a> Transfer<'a> {
                 mirror.delete_if_empty(&folder.name)?;
             }
         }
-        self.mirror_account(&mirror, Scope::Changed, &state.apart)?;
+        self.mirror_account(&mirror, &original, Scope::Changed, &state.apart)?;
         Ok(copy)
     }
 
@@ -257,14 +262,15 @@ impl<'a> Transfer<'a> {
     fn mirror_account(
         &self,
         mirror: &Mirror<'_>,
+        original: &MailInventory,
         scope: Scope,
         apart: &[String],
     ) -> Result<(), CopyError> {
-        let error = match mirror.run(scope, apart) {
+        let links = mirror.run_links(original)?;
+        let error = match mirror.run(scope, &[apart, &links].concat()) {
             Err(error) if self.method == CopyMethod::Dsync => error,
             result => return result,
         };
-        let original = self.doveadm[0].folders().unwrap_or_default();
         match original.inbox().ok().and_then(Folder::id) {
             Some(inbox) => mirror.run_folder(&inbox).map_err(|_| error),
             None => Err(error),
@@ -365,7 +371,7 @@ impl<'a> Transfer<'a> {
             .filter_map(|folder| top_level(&folder.name));
         let mut roots =
             BTreeSet::from_iter(further_namespaces(&self.doveadm[1], names)?.into_keys());
-        self.mirror_account(mirror, Scope::All, &patterns(&roots))?;
+        self.mirror_account(mirror, before, Scope::All, &patterns(&roots))?;
 
         let [original, copy] = both(self.doveadm.each_ref(), DoveadmView::folders)?;
         let known = BTreeSet::from_iter(before.folders().iter().map(|folder| &folder.guid));

@@ -84,7 +84,9 @@ impl<'a> DoveadmView<'a> {
 
     /// The folders as they are listed, without messages, and perhaps without an INBOX.
     pub fn folders(&self) -> Result<MailInventory, CopyError> {
-        self.read_folders(&mut self.account.doveadm()?)
+        let session = &mut self.account.doveadm()?;
+        self.read_folders(session)?
+            .with_links(|name| directory(session, name))
     }
 
     /// The folders, checked against a second listing.
@@ -253,6 +255,17 @@ fn status(session: &mut DoveadmSession<'_>, patterns: &[&str]) -> Result<Vec<u8>
     }
 }
 
+/// Where the backend looks for a folder. It resolves no links.
+fn directory(session: &mut DoveadmSession<'_>, name: &str) -> Result<Vec<u8>, CopyError> {
+    Ok(single_value(&session.values(&[
+        "mailbox path",
+        "-t",
+        "dir",
+        "--",
+        name,
+    ])?))
+}
+
 fn put_script(
     session: &mut DoveadmSession<'_>,
     name: &str,
@@ -318,7 +331,8 @@ impl View for DoveadmView<'_> {
                 result = inventory.add_fetched(detail, &values);
             }
         }
-        self.account.judge(result.map(|()| inventory))
+        self.account.judge(result)?;
+        inventory.with_links(|name| directory(session, name))
     }
 
     fn properties(

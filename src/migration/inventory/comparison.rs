@@ -133,7 +133,7 @@ impl<'a> Comparison<'a> {
         };
         let ways = [Naming::relative_levels, Naming::levels];
         all.pair_by(|_, folder| (folder.name == INBOX).then_some(()));
-        all.pair_by(|_, folder| folder.guid.clone());
+        all.pair_by(|_, folder| folder.own_guid().map(str::to_owned));
         for levels in ways {
             all.pair_by(|naming, folder| Some((levels(naming, &folder.name), folder.uid_validity)));
         }
@@ -165,6 +165,15 @@ impl<'a> Comparison<'a> {
     /// The inventory of the copy.
     pub fn copy(&self) -> &'a MailInventory {
         self.copy
+    }
+
+    /// The folder that was copied from the original with this name.
+    pub fn mirror_of(&self, name: &str) -> Option<&'a Folder> {
+        let (original, copy) = self
+            .pairs
+            .iter()
+            .find(|(original, _)| original.name == name)?;
+        copy.mirrors(original).then_some(*copy)
     }
 
     /// The originals without a copy.
@@ -312,9 +321,9 @@ fn about(inventory: &MailInventory, folder: &Folder, what: &str) -> String {
 }
 
 impl Folder {
-    /// Whether this folder is a copy of `original`. The GUID counts where the original shows one.
+    /// Whether this folder is a copy of `original`. The GUID counts where the original has one of its own.
     pub fn mirrors(&self, original: &Folder) -> bool {
-        (original.guid.is_none() || self.guid == original.guid)
+        (original.own_guid().is_none() || self.guid == original.guid)
             && self.uid_validity == original.uid_validity
     }
 

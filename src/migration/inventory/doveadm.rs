@@ -109,15 +109,11 @@ impl MailInventory {
     /// The answer has another form.
     pub fn of_status(values: &[u8], exclude: &[String]) -> Result<MailInventory, InventoryError> {
         let mut inventory = MailInventory::default();
-        let mut by_guid = BTreeMap::new();
+        let mut by_guid: BTreeMap<String, Folder> = BTreeMap::new();
         for row in rows(values) {
             let [name, count, uid_next, uid_validity, guid] = row?;
             if inventory.naming.is_excluded(&name, exclude) {
                 inventory.excluded.insert(guid);
-                continue;
-            }
-            // The prefix of a namespace, such as `Mail`, may be listed as a second name of the INBOX.
-            if name != INBOX && by_guid.contains_key(&guid) {
                 continue;
             }
             let folder = Folder {
@@ -125,13 +121,58 @@ impl MailInventory {
                 guid: Some(guid.clone()),
                 uid_validity: number(&uid_validity)?,
                 uid_next: Some(number(&uid_next)?),
+                is_linked: false,
                 count: number(&count)?,
                 messages: BTreeMap::new(),
             };
-            by_guid.insert(guid, folder);
+            // The prefix of a namespace, such as `Mail`, may be listed as a second name of the INBOX.
+            let Some(first) = by_guid.get(&guid).filter(|_| folder.name != INBOX) else {
+                by_guid.insert(guid, folder);
+                continue;
+            };
+            let counters = |folder: &Folder| (folder.uid_validity, folder.uid_next, folder.count);
+            if first.name != INBOX
+                && first.name != folder.name
+                && counters(first) == counters(&folder)
+            {
+                inventory
+                    .twins
+                    .entry(first.name.clone())
+                    .or_default()
+                    .insert(folder.name);
+            }
         }
         inventory.folders.extend(by_guid.into_values());
         Ok(inventory)
+    }
+
+    /// Makes a folder of each second name that has a `directory` of its own, as a symbolic link does. One by an alias
+    /// namespace has the same, and still counts once. Call it after [`MailInventory::add_fetched`], which has then shown
+    /// that all names have the same messages.
+    ///
+    /// # Errors
+    /// Those of `directory`.
+    pub fn with_links<E>(
+        mut self,
+        mut directory: impl FnMut(&str) -> Result<Vec<u8>, E>,
+    ) -> Result<MailInventory, E> {
+        for folder in std::mem::take(&mut self.folders) {
+            let Some(twins) = self.twins.remove(&folder.name) else {
+                self.folders.push(folder);
+                continue;
+            };
+            let mut names = BTreeMap::from([(directory(&folder.name)?, folder.name.clone())]);
+            for name in twins {
+                names.entry(directory(&name)?).or_insert(name);
+            }
+            let is_linked = names.len() > 1;
+            self.folders.extend(names.into_values().map(|name| Folder {
+                name,
+                is_linked,
+                ..folder.clone()
+            }));
+        }
+        Ok(self)
     }
 
     /// The first folder in an answer to [`STATUS`] that is neither personal nor excluded.

@@ -266,6 +266,7 @@ impl Folder {
         Ok(Folder {
             name,
             guid: None,
+            is_linked: false,
             uid_validity: reply.code("UIDVALIDITY").ok_or(Malformed)?,
             uid_next: reply.code("UIDNEXT"),
             count,
@@ -348,8 +349,8 @@ impl MailInventory {
         let inventory = MailInventory {
             naming: namespaces.naming(),
             folders,
-            excluded: BTreeSet::new(),
             aliases,
+            ..MailInventory::default()
         };
         inventory.inbox()?;
         inventory.check_messages()?;

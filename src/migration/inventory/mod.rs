@@ -107,6 +107,8 @@ pub struct Folder {
     pub uid_validity: u64,
     /// The UIDNEXT, if the server shows it.
     pub uid_next: Option<u64>,
+    /// Another directory has the same GUID and messages, as a symbolic link does. Only the name tells them apart.
+    pub is_linked: bool,
     count: usize,
     /// The messages, by UID.
     messages: BTreeMap<u64, Message>,
@@ -122,12 +124,22 @@ pub struct FolderId {
 }
 
 impl Folder {
-    /// The folder's identity for dsync. `None`: it was read by IMAP.
+    /// The folder's identity for dsync. `None`: it was read by IMAP, or is linked.
     pub fn id(&self) -> Option<FolderId> {
         Some(FolderId {
             name: self.name.clone(),
-            guid: self.guid.clone()?,
+            guid: self.own_guid()?.to_owned(),
         })
+    }
+
+    /// The GUID, if it identifies this folder.
+    fn own_guid(&self) -> Option<&str> {
+        self.guid.as_deref().filter(|_| !self.is_linked)
+    }
+
+    /// A GUID for the copy of a linked folder. It is the same in each pass.
+    pub fn guid_by_name(&self) -> String {
+        format!("{:016x}{:016x}", hash(&self.name), hash(self.uid_validity))
     }
 
     /// The UIDs of each group of messages with one GUID. The messages need their origins.
@@ -154,6 +166,8 @@ pub struct MailInventory {
     excluded: BTreeSet<String>,
     /// Second names of folders, by an alias namespace.
     aliases: BTreeSet<String>,
+    /// For a folder's name, the further names under which doveadm shows its GUID and counters.
+    twins: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl MailInventory {

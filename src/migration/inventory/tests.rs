@@ -365,3 +365,35 @@ fn only_a_folder_without_uidnext_and_old_mail_needs_a_select() {
         assert_eq!(imap::seems_never_selected(&examined), expected, "{text}");
     }
 }
+
+#[test]
+fn each_name_of_a_linked_folder_needs_an_equal_copy() {
+    let source = |directory: fn(&str) -> &str| {
+        let listed = fetched(
+            Detail::States,
+            "INBOX|0|1|7|i|Sent|1|2|8|s|Out|1|2|8|s|",
+            "Sent|s|1|||9|5|Out|s|1|||9|5|",
+        );
+        listed
+            .with_links(|name| Ok::<_, ()>(directory(name).into()))
+            .unwrap()
+    };
+    let copy = |status, messages| {
+        fetched(
+            Detail::States,
+            &format!("INBOX|0|1|7|i|Sent|1|2|8|s|{status}"),
+            &format!("|s|1|||9|5|{messages}"),
+        )
+    };
+    let linked = source(|name| name);
+    assert_eq!(
+        differences(&linked, &copy("Out|1|2|8|o|", "|o|1|||9|5|")),
+        []
+    );
+    assert_eq!(
+        differences(&linked, &copy("Out|1|2|8|o|", "|o|1|||8|5|"))[0].0,
+        Sizes
+    );
+    assert_eq!(differences(&linked, &copy("", ""))[0].0, Messages);
+    assert_eq!(differences(&source(|_| "Sent"), &copy("", "")), []);
+}

@@ -5,10 +5,12 @@
 //! | `imapc` | the settings by which the target reads any IMAP server |
 //! | `namespaces` | which of that server's folders go into which namespace |
 //! | `placement` | which names are further namespaces at the target, and whether these are personal |
+//! | `links` | folders that are symbolic links to each other |
 //! | `inbox` | makes the target's INBOX fit the source's, since a Maildir's cannot be deleted |
 
 mod imapc;
 mod inbox;
+mod links;
 mod namespaces;
 mod placement;
 
@@ -127,9 +129,14 @@ impl<'a> Mirror<'a> {
     /// A whole further namespace cannot be named safely. `-N` alone would mirror the folders of other users, and it fails
     /// at some shared namespaces. `-n` needs the same prefix and separator at both backends.
     pub fn run_folder(&self, FolderId { name, guid }: &FolderId) -> Result<(), CopyError> {
+        self.run_one(name, ["-g", guid])
+    }
+
+    /// `selector`: the option by which dsync finds the folder.
+    fn run_one(&self, name: &str, selector: [&str; 2]) -> Result<(), CopyError> {
         further_namespaces(self.target, top_level(name))?;
         let run = |namespace: &[&str]| {
-            self.repeat(&[&["backup", "-f", "-g", guid], namespace].concat(), &[])
+            self.repeat(&[&["backup", "-f"], &selector[..], namespace].concat(), &[])
         };
         let result = run(&["-N"]).or_else(|error| run(&["-n", name]).map_err(|_| error));
         result.map(drop)
