@@ -293,6 +293,7 @@ impl<'a> Transfer<'a> {
     fn prepare(&self, mirror: &Mirror<'_>) -> Result<MailInventory, CopyError> {
         if self.method == CopyMethod::Dsync {
             repeated(|| self.doveadm[0].checked_folders())?;
+            self.doveadm[0].check_names()?;
         }
         let copy = self.doveadm[1].checked_folders()?;
         let original = self.refuse_foreign_mail(History {

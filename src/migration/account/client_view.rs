@@ -6,6 +6,7 @@ use homing_mail::Protocol;
 use homing_wire::copy::DifferenceKind;
 
 use super::mail_session::{LoginFailure, MailSession};
+use super::maildir_faults::misnamed_folder;
 use super::{Account, Compilation, Rejection, View};
 use crate::CopyError;
 use crate::inventory::doveadm::Detail;
@@ -301,12 +302,22 @@ impl View for ClientView<'_> {
             let examine = [b"EXAMINE", &quoted(name)[..]];
             let reply = session.ask(&examine)?;
             // Dovecot lists a deleted parent in a Maildir without \Noselect.
-            let below = format!("{name}{}", self.namespaces.containing(name).separator);
-            if !reply.is_ok
-                && reply.status.contains("doesn't exist")
-                && names.iter().any(|other| other.starts_with(&below))
-            {
-                continue;
+            if !reply.is_ok && reply.status.contains("doesn't exist") {
+                let namespace = self.namespaces.containing(name);
+                let below = format!("{name}{}", namespace.separator);
+                if names.iter().any(|other| other.starts_with(&below)) {
+                    continue;
+                }
+                if name.contains('&') {
+                    let relative = name.strip_prefix(&namespace.prefix).unwrap_or(name);
+                    let directory = format!(".{}", relative.replace(namespace.separator, "."));
+                    let name = self.namespaces.naming().decoded(name);
+                    return Err(misnamed_folder(
+                        self.account.backend,
+                        &name,
+                        directory.as_bytes(),
+                    ));
+                }
             }
             let reply = session.require(&examine, reply)?;
             let mut folder = self.examined(&mut session, name, &reply)?;

@@ -9,6 +9,7 @@ use homing_wire::copy::DifferenceKind;
 use homing_wire::words::first_few;
 use serde_json::Value;
 
+use super::maildir_faults::misnamed_folder;
 use super::{Account, Compilation, DoveadmSession, PROBE, Rejection, View};
 use crate::CopyError;
 use crate::inventory::doveadm::{
@@ -16,7 +17,7 @@ use crate::inventory::doveadm::{
 };
 use crate::inventory::imap::Namespaces;
 use crate::inventory::{
-    Correction, INBOX, InventoryError, MailInventory, Properties, Property, Sharer,
+    Correction, INBOX, InventoryError, MailInventory, Naming, Properties, Property, Sharer,
 };
 
 /// An account as doveadm shows it.
@@ -103,6 +104,38 @@ impl<'a> DoveadmView<'a> {
             self.account.judge(inventory.check_listed(&values?))?;
         }
         Ok(inventory)
+    }
+
+    /// Refuses the user if the name of a directory is not in modified UTF-7. dsync would copy such a folder, but no other
+    /// command opens it, so its copy would pass for foreign mail.
+    pub fn check_names(&self) -> Result<(), CopyError> {
+        const MISSING: &str = "Mailbox doesn't exist: ";
+        let session = &mut self.account.doveadm()?;
+        let answer = session.ask(&[&STATUS[..], &PERSONAL_FOLDERS].concat())?;
+        for line in answer.lines_with(MISSING) {
+            let (_, name) = line.split_once(MISSING).unwrap_or_default();
+            let needs_encoding = !name.is_ascii() || name.contains('&');
+            if !needs_encoding || Naming::Doveadm.is_excluded(name, &self.account.request.exclude) {
+                continue;
+            }
+            // A deleted parent cannot be opened either.
+            let listed = Vec::from_iter(column(&session.values(&[
+                "mailbox list",
+                "--",
+                &format!("{name}*"),
+            ])?));
+            let mut endings = listed.iter().filter_map(|other| other.strip_prefix(name));
+            if endings.clone().any(str::is_empty)
+                && !endings.any(|ending| ending.starts_with(['/', '.']))
+            {
+                return Err(misnamed_folder(
+                    self.account.backend,
+                    name,
+                    &directory(session, name)?,
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Refuses the user if different messages of a folder have one GUID, since dsync would give all the text of the

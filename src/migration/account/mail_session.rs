@@ -7,6 +7,7 @@ use homing_dial::backend::UpstreamError;
 use homing_mail::{Protocol, shown};
 
 use super::Account;
+use super::maildir_faults::HIDDEN_FAULT;
 use crate::CopyError;
 use crate::connection::{Connection, ConnectionError};
 use crate::mailbox_client::{ClientError, MailboxClient, Reply};
@@ -25,7 +26,8 @@ impl From<LoginFailure> for CopyError {
         match failure {
             LoginFailure::NoService(text) => CopyError::Failed(text),
             LoginFailure::Rejected(text) => CopyError::Failed(text).with_remedy(
-                "Check the account, migration_master_user and migration_password_file",
+                "Check the account, migration_master_user and migration_password_file. An account with nologin needs a \
+                 passdb for the master login (docs/migrate/old-maildirs.md#locked-accounts)",
             ),
             LoginFailure::Other(error) => error,
         }
@@ -101,6 +103,9 @@ impl<'a> MailSession<'a> {
         match self.connection.exchange(&mut || {}) {
             Ok(reply) => reply.map_err(|error| self.failure(error)),
             Err(ConnectionError::Stopped(error)) => Err(error),
+            Err(error @ ConnectionError::Backend(UpstreamError::Closed)) => {
+                Err(self.failure(error).with_remedy(HIDDEN_FAULT))
+            }
             Err(error) => Err(self.failure(error)),
         }
     }
@@ -113,10 +118,15 @@ impl<'a> MailSession<'a> {
 
     /// Fails unless the reply to this command is OK.
     pub fn require(&self, words: &[&[u8]], reply: Reply) -> Result<Reply, CopyError> {
-        match reply.is_ok {
-            true => Ok(reply),
-            false => Err(self.failure(format!("{}: {}", shown(&words.join(&b' ')), reply.status))),
+        if reply.is_ok {
+            return Ok(reply);
         }
+        let error = self.failure(format!("{}: {}", shown(&words.join(&b' ')), reply.status));
+        Err(if reply.status.contains("Internal error") {
+            error.with_remedy(HIDDEN_FAULT)
+        } else {
+            error
+        })
     }
 
     /// Waits for the response, so that the server has released its locks.
