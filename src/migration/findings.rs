@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use homing_mail::shown;
 use homing_wire::copy::DifferenceKind::{self, Acl, Metadata, Sieve, Subscriptions, Uidls};
-use homing_wire::copy::{CopyMethod, CopyStatus, StartCopy};
+use homing_wire::copy::{AcceptedDifference, CopyMethod, CopyStatus, StartCopy};
 use homing_wire::words::first_few;
 
 use super::CopyError;
@@ -34,11 +34,15 @@ const OLD_NAMES: &str =
 const SCRIPT_FILE: &str = "the text of an active Sieve script that is a plain file (dsync keeps the newer one), and whether it compiles";
 const UNTRIED_SCRIPT: &str =
     "whether the active Sieve script compiles (the new backend has not let Homing try it)";
+/// Most folders that a status names for accepted differences, since users create folders.
+const MAX_ACCEPTED: usize = 1000;
 
 /// The result of one comparison, by all views.
 #[derive(Default)]
 pub(super) struct Findings {
     differences: Vec<Difference>,
+    /// Where the differences of the latest view begin.
+    latest_view: usize,
     /// The kinds of properties that some view has shown at the source.
     seen: BTreeSet<DifferenceKind>,
     messages: u64,
@@ -59,6 +63,7 @@ impl Findings {
 
     /// Compares by one more view of the source and of the target.
     pub fn compare(&mut self, views: [&dyn View; 2], method: CopyMethod) -> Result<(), CopyError> {
+        self.latest_view = self.differences.len();
         let mut kinds = BTreeSet::from(PROPERTIES.map(|(kind, _)| kind));
         // IMAP shows less of an ACL than doveadm, and cannot always tell a global one.
         kinds.retain(|kind| *kind != Acl || !self.seen.contains(kind));
@@ -204,6 +209,27 @@ impl Findings {
         self.gaps.contains(SCRIPT_FILE)
     }
 
+    /// The differences by kind and folder. What both views show counts once.
+    fn counts(&self) -> Vec<AcceptedDifference> {
+        let mut counts: BTreeMap<_, [usize; 2]> = BTreeMap::new();
+        for (position, difference) in self.differences.iter().enumerate() {
+            let mut key = (difference.kind, difference.place.as_ref());
+            if counts.len() >= MAX_ACCEPTED && !counts.contains_key(&key) {
+                key = (difference.kind, None);
+            }
+            let view = usize::from(position >= self.latest_view);
+            counts.entry(key).or_default()[view] += difference.count;
+        }
+        let counts = counts.into_iter();
+        Vec::from_iter(
+            counts.map(|((kind, folder), [earlier, latest])| AcceptedDifference {
+                kind,
+                folder: folder.cloned(),
+                count: earlier.max(latest),
+            }),
+        )
+    }
+
     /// Fails unless the operator has accepted each difference.
     pub fn verdict(&self, request: &StartCopy) -> Result<CopyStatus, CopyError> {
         let kinds = BTreeSet::from_iter(self.differences.iter().map(|difference| difference.kind));
@@ -223,6 +249,7 @@ impl Findings {
         Ok(CopyStatus {
             messages: self.messages,
             accepted: kinds.into_iter().collect(),
+            accepted_differences: self.counts(),
             not_compared: unseen
                 .map(|(_, words)| *words)
                 .chain(self.gaps.iter().copied())

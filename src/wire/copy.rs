@@ -87,6 +87,17 @@ impl DifferenceKind {
     }
 }
 
+/// The accepted differences of one kind in one folder.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AcceptedDifference {
+    /// The word of `--accept`.
+    pub kind: DifferenceKind,
+    /// The folder; null: the account as a whole, or the folders beyond the first thousand.
+    pub folder: Option<String>,
+    /// How many messages, scripts or entries differ.
+    pub count: usize,
+}
+
 /// Begins a step. It runs in the background.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -199,6 +210,9 @@ pub struct CopyStatus {
     /// The differences that the last copy has found, and that were accepted.
     #[serde(default)]
     pub accepted: Vec<DifferenceKind>,
+    /// The same, with folders and counts.
+    #[serde(default)]
+    pub accepted_differences: Vec<AcceptedDifference>,
     /// The new backend's state, to pass to the last copy.
     pub target_state: Option<String>,
     /// A part of the listed users.

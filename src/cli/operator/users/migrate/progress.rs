@@ -13,7 +13,7 @@ use crate::operator::display::output::{self, safe};
 use crate::operator::failure::{Code, Failure, Outcome};
 use homing_core::Mono;
 use homing_os::clock;
-use homing_wire::copy::{CopyStatus, DifferenceKind};
+use homing_wire::copy::{AcceptedDifference, CopyStatus, DifferenceKind};
 use homing_wire::escape::escape_controls;
 use homing_wire::words::{counted, first_few, rough_duration};
 
@@ -61,6 +61,9 @@ pub(super) struct Ending {
     /// The ways in which the copy differs, by the operator's leave.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     accepted: Vec<DifferenceKind>,
+    /// The same, with folders and counts.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    accepted_differences: Vec<AcceptedDifference>,
     /// What may differ unseen, each with its reason.
     pub(super) not_compared: Vec<String>,
 }
@@ -73,6 +76,7 @@ impl Ending {
             messages: None,
             suspended_ms: None,
             accepted: Vec::new(),
+            accepted_differences: Vec::new(),
             not_compared: Vec::new(),
         }
     }
@@ -81,6 +85,8 @@ impl Ending {
     pub(super) fn add_comparison(&mut self, status: &CopyStatus) {
         self.messages = Some(status.messages);
         self.accepted.clone_from(&status.accepted);
+        self.accepted_differences
+            .clone_from(&status.accepted_differences);
         self.not_compared.clone_from(&status.not_compared);
         if status.method.is_none() {
             let text = "sizes, dates, UIDLs, the text of Sieve scripts, ACLs and METADATA (the proxy is too old)";
