@@ -390,6 +390,19 @@ fn a_list_goes_on_after_a_failure_stops_after_many_and_its_names_stay_text() {
         "false",
     ];
     tier.expect(&words, 75, "100 users: 3 failed, 97 not started");
+    assert_eq!(
+        tier.read("migration-failures.txt")
+            .strip_prefix("new\tbad@x\n"),
+        Some(include_str!("../../golden/migration-failures.txt"))
+    );
+    // Untried users come first, and still stop the run. Earlier failures do not.
+    tier.expect(&words, 75, "100 users: 3 failed, 97 not started");
+    assert!(tier.read("migration-failures.txt").ends_with("user5@x\n"));
+    let few: String = (2..7)
+        .map(|number| format!("user{number}@x new\n"))
+        .collect();
+    fs::write(tier.path("list"), few).unwrap();
+    tier.expect(&words, 75, "5 users: 5 failed");
     assert_eq!(tier.suspended(), [""; 0]);
 }
 

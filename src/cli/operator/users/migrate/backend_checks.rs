@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::MigrateArgs;
 use super::copier::{finish_at_proxy, try_at_proxy};
 use super::copy_command::Route;
+use super::failures::FailureLog;
 use super::preflight::{Plan, PlannedUser, ask};
 use super::selection::is_in_service;
 use crate::operator::connection::client::Client;
@@ -139,14 +140,31 @@ impl<'a> BackendChecks<'a> {
     }
 
     /// Makes a trial for each pair of tags that has logins. A refusal concerns its user alone, and is reported in its turn.
-    pub fn trial(&self, plan: &Plan, client: &mut Client) -> Result<(), Failure> {
+    /// So does the failure of a user who has failed before, unless the trial has covered all users.
+    pub fn trial(
+        &self,
+        plan: &Plan,
+        client: &mut Client,
+        failures: &mut FailureLog,
+    ) -> Result<(), Failure> {
         'tags: for (tags, _) in self.tags.iter().filter(|(_, status)| status.has_logins) {
             let is_fit = |user: &&PlannedUser| {
                 user.must_move() && user.home.suspension.is_none() && user.tags() == *tags
             };
             let mut first_failure = None;
-            // From the end, since the users who have failed in earlier runs stand at the start of a list.
-            for user in plan.users.iter().rev().filter(is_fit).take(TRIAL_USERS) {
+            let is_untried =
+                |user: &&PlannedUser| failures.rank(&user.home.user, &user.wanted.tag).is_none();
+            let (untried, failed): (Vec<_>, Vec<_>) =
+                plan.users.iter().filter(is_fit).partition(is_untried);
+            let covers_all = untried.len() + failed.len() <= TRIAL_USERS;
+            // From the end, since the users whom earlier runs have refused stand at the start of a list.
+            for (position, user) in untried
+                .iter()
+                .rev()
+                .chain(&failed)
+                .take(TRIAL_USERS)
+                .enumerate()
+            {
                 // The copy of a killed run may still go on.
                 let Ok(status) = self.finish_step(CopyStep::Trial, user, client) else {
                     continue;
@@ -158,7 +176,10 @@ impl<'a> BackendChecks<'a> {
                             "the trial with {} has failed: {}",
                             user.home.user, status.detail
                         );
-                        first_failure.get_or_insert(text);
+                        failures.add(&user.home.user, &user.wanted.tag);
+                        if covers_all || position < untried.len() {
+                            first_failure.get_or_insert(text);
+                        }
                     }
                     CopyState::Refused | CopyState::Running => {}
                 }

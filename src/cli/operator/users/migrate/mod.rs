@@ -7,6 +7,7 @@
 //! | `preflight`, `backend_checks` | what is checked before the first user |
 //! | `dry_run` | what a migration would do |
 //! | `run` | which users are migrated when |
+//! | `failures` | who has failed in earlier runs |
 //! | `interruption` | the signals that stop a run |
 //! | `job` | the steps for one user |
 //! | `groups` | users who share folders, and so migrate together |
@@ -20,6 +21,7 @@ mod backend_checks;
 mod copier;
 mod copy_command;
 mod dry_run;
+mod failures;
 mod groups;
 mod interruption;
 mod job;
@@ -43,6 +45,7 @@ use crate::operator::failure::Failure;
 use crate::operator::options::values;
 use crate::operator::{Done, connect};
 use backend_checks::BackendChecks;
+use failures::FailureLog;
 use homing_core::Mono;
 use homing_mail::user_map::KnownTags;
 use homing_os::clock;
@@ -85,7 +88,7 @@ pub(crate) struct MigrateArgs {
     /// Begin no more users after this local time.
     #[arg(long, value_name = "HH:MM", value_parser = moment)]
     until: Option<Mono>,
-    /// Stop after this many failures in a row.
+    /// Stop after this many failures in a row. Users who have failed in earlier runs come last, and do not count.
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = value_parser!(u32).range(1..))]
     max_failures: u32,
     /// How long each step waits for the proxies, such as "5 min" or 300.
@@ -168,7 +171,7 @@ pub(crate) fn run(args: &MigrateArgs) -> Done {
         Some(selection) => selection.new_users(&mut client)?,
         None => wanted(args, &known)?,
     };
-    let plan = preflight::Plan::of(&mut client, users)?;
+    let mut plan = preflight::Plan::of(&mut client, users)?;
     if args.dry_run {
         plan.tell_renamed();
         let checks = BackendChecks::run(&plan, &mut client, &backends, args);
@@ -184,7 +187,11 @@ pub(crate) fn run(args: &MigrateArgs) -> Done {
     };
     let checks = BackendChecks::run(&plan, &mut client, &backends, args).map_err(nobody)?;
     checks.confirm()?;
-    checks.trial(&plan, &mut client).map_err(nobody)?;
+    let mut failures = FailureLog::of_run(args);
+    plan.defer(&failures);
+    checks
+        .trial(&plan, &mut client, &mut failures)
+        .map_err(nobody)?;
     let report = Report::open(args, selection.is_some())?;
     let mut progress = Progress::new(&args.common, plan.users.len(), report);
     let shared = job::Shared::new(
@@ -195,7 +202,7 @@ pub(crate) fn run(args: &MigrateArgs) -> Done {
         checks,
     );
     let jobs = plan.into_jobs(&mut progress);
-    run::Run::new(args, shared, &mut progress, jobs).complete();
+    run::Run::new(args, shared, &mut progress, jobs, failures).complete();
     if let Some(selection) = &mut selection {
         selection.name_latecomers(&args.common, &mut progress);
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::IsTerminal;
 
 use super::MigrateArgs;
+use super::failures::FailureLog;
 use super::groups::Membership;
 use super::job::Job;
 use super::progress::{Ending, Progress, Verdict};
@@ -153,6 +154,14 @@ impl Plan {
             planned.push(user);
         }
         Ok(Plan { users: planned })
+    }
+
+    /// Puts the users last who have failed before. One who is left suspended must not wait.
+    pub(super) fn defer(&mut self, failures: &FailureLog) {
+        self.users.sort_by_cached_key(|user| {
+            let rank = failures.rank(&user.home.user, &user.wanted.tag);
+            rank.filter(|_| user.home.suspension.is_none())
+        });
     }
 
     /// Whether Dovecot's auth may name the tag or the backend of a user.

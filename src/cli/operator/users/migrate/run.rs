@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::MigrateArgs;
+use super::failures::FailureLog;
 use super::groups;
 use super::interruption::Interruption;
 use super::job::{Job, Shared, Step};
@@ -30,6 +31,7 @@ pub(super) struct Run<'a, 'p> {
     jobs: Vec<Job>,
     /// Less than [`NAME_BYTES`] where the proxy makes names longer, as by a default domain.
     name_bytes: usize,
+    failures: FailureLog,
     failures_in_a_row: u32,
     /// No further command begins.
     is_stopping: bool,
@@ -41,6 +43,7 @@ impl<'a, 'p> Run<'a, 'p> {
         shared: Shared<'a>,
         progress: &'p mut Progress<'a>,
         jobs: Vec<Job>,
+        failures: FailureLog,
     ) -> Run<'a, 'p> {
         Run {
             args,
@@ -49,6 +52,7 @@ impl<'a, 'p> Run<'a, 'p> {
             waiting: jobs.into(),
             jobs: Vec::new(),
             name_bytes: NAME_BYTES,
+            failures,
             failures_in_a_row: 0,
             is_stopping: false,
         }
@@ -215,7 +219,12 @@ impl<'a, 'p> Run<'a, 'p> {
             let job = self.jobs.remove(at - removed);
             match ending.verdict {
                 Verdict::Migrated => self.failures_in_a_row = 0,
-                Verdict::Failed | Verdict::Suspended => self.failures_in_a_row += 1,
+                Verdict::Failed => {
+                    let is_new = self.failures.rank(&job.user, &job.tag).is_none();
+                    self.failures_in_a_row += u32::from(is_new);
+                    self.failures.add(&job.user, &job.tag);
+                }
+                Verdict::Suspended => self.failures_in_a_row += 1,
                 _ => {}
             }
             if !matches!(ending.verdict, Verdict::Migrated | Verdict::Skipped)
