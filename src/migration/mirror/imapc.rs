@@ -14,6 +14,9 @@ use crate::account::{Account, ClientView, DoveadmView};
 
 /// Where the namespace of the manual shows the source's POP3 mailbox.
 const POP3_MAILBOX: &str = "POP3-MIGRATION/INBOX";
+/// A GUID that no folder has. Under the prefix `INBOX.` dsync copies the INBOX whatever name it is given, and the probe
+/// would copy it without UIDLs.
+const NO_GUID: &str = "5f1c9a7e5f1c9a7e5f1c9a7e5f1c9a7e";
 
 /// The arguments of the command.
 #[derive(Default)]
@@ -126,7 +129,7 @@ impl<'a> Mirror<'a> {
         // Only a loaded plugin objects to this value, once for each namespace.
         let invalid = format!("pop3_migration_skip_size_check={PROBE}");
         let answer = self.repeat(
-            &["backup", "-m", PROBE, "-p", &invalid],
+            &["backup", "-m", PROBE, "-g", NO_GUID, "-p", &invalid],
             &self.namespaces.main,
         )?;
         match (
