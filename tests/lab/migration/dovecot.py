@@ -59,6 +59,13 @@ class Dovecot:
         self.settings = settings
         self._start()
 
+    def set_fields(self, user: str, fields: str) -> None:
+        """Replaces the extra fields of an account. Without a restart Dovecot might miss that for a second."""
+        path = self.directory / "users"
+        rows = [line.split(":") for line in path.read_text().splitlines()]
+        path.write_text("".join(":".join([*row[:6], "", fields] if row[0] == user else row) + "\n" for row in rows))
+        self.restart(self.settings)
+
     def home(self, user: str) -> Path:
         """Where all files of the user are, also if the userdb names no home."""
         return self.directory / "mail" / user

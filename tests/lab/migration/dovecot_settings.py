@@ -39,6 +39,8 @@ class Settings:
     has_sharing: bool = False
     # None: no listener and no password, as before the steps of the manual.
     doveadm_port: int | None = DOVEADM_PORT
+    # A passdb before that of the users.
+    first_passdb: str = ""
     # Lines for the end of the file.
     more: str = ""
 
@@ -112,6 +114,7 @@ def _for_23(settings: Settings, directory: Path) -> list[str]:
         "disable_plaintext_auth = no",
         f"mail_location = {settings.storage}:{home}/{settings.storage}",
         section("passdb", "driver = passwd-file", f"args = {directory}/masters", "master = yes", "pass = yes"),
+        settings.first_passdb,
         section("passdb", "driver = passwd-file", f"args = {directory}/users"),
         section("userdb", "driver = passwd-file", f"args = {directory}/users"),
     ]
@@ -141,6 +144,7 @@ def _for_24(settings: Settings, directory: Path) -> list[str]:
         f"mail_driver = {settings.storage}",
         f"mail_path = {home}/{settings.storage}",
         accounts("passdb masters", "masters", "master = yes", "result_success = continue"),
+        settings.first_passdb,
         accounts("passdb users", "users"),
         accounts("userdb users", "users"),
     ]

@@ -4,7 +4,7 @@ from dataclasses import replace
 from random import Random
 
 from dovecot_settings import DOVEADM_PORT, Namespace, Settings
-from plan import DOMAIN, FOREIGN_MAIL, Change, Leftover, Remedy, SitePlan, UserPlan
+from plan import DOMAIN, FOREIGN_MAIL, Advice, Change, Leftover, MaildirPlan, Oddity, Remedy, SitePlan, UserPlan
 from snapshot import INBOX, FolderPath
 
 # The old version, the new one, and whether imapc copies. The seed's last digit chooses.
@@ -34,6 +34,15 @@ NAMES = (
 # Maildir keeps the dot for the levels of a name.
 DOTTED_NAMES = ("example.com", "v1.2")
 USERS = ("ann", "ben", "cleo", "dan")
+MAILDIR_USER = "olga"
+# What each oddity needs at a Dovecot. The others pass.
+ADVICE = {
+    Oddity.WRONG_SIZE: Advice.IGNORE_SIZES,
+    Oddity.LINE_END: Advice.ACCEPT_SIZES,
+    Oddity.RAW_NAME: Advice.RENAME,
+    Oddity.SIEVE_LINK: Advice.STAT_DIRECTORIES,
+    Oddity.OLD_FILTER: Advice.CORRECT_SCRIPT,
+}
 
 
 def draw_site(seed: int) -> SitePlan:
@@ -65,7 +74,16 @@ def draw_site(seed: int) -> SitePlan:
         users[:2] = _share(dice, users[0], users[1])
     # Without doveadm nobody lists the users of the old backend.
     is_by_domain = not is_by_imapc and dice.random() < 0.5
-    return SitePlan(seed, old, new, has_login, is_by_domain, tuple(users))
+    maildirs = (_draw_maildir(dice, old, has_login),) if old.storage == "maildir" else ()
+    return SitePlan(seed, old, new, has_login, is_by_domain, tuple(users), maildirs)
+
+
+def _draw_maildir(dice: Random, old: Settings, has_login: bool) -> MaildirPlan:
+    possible = [oddity for oddity in Oddity if old.has_homes or oddity is not Oddity.OLD_FILTER]
+    oddities = tuple(dice.sample(possible, dice.randint(1, 4)))
+    needs = ADVICE | ({Oddity.NOLOGIN: Advice.ADD_PASSDB} if has_login else {})
+    advice = tuple(needs[oddity] for oddity in oddities if oddity in needs)
+    return MaildirPlan(f"{MAILDIR_USER}@{DOMAIN}", oddities, advice)
 
 
 def _draw_backend(dice: Random, common: Settings) -> Settings:

@@ -15,7 +15,9 @@ import signal
 import subprocess
 import sys
 from collections import Counter
+from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
@@ -31,6 +33,8 @@ from dovecot_settings import DOVEADM_PASSWORD, Settings
 from isolation import SITE, Void, wait_until
 from judge import Mailbox, differences, read_mailbox
 from mail_programs import Downloads, Postfix, message, run, subjects
+from old_maildir import OldMaildir
+from plan import Advice, MaildirPlan, Oddity
 from proxy import Proxy, Run, secret_file
 from snapshot import INBOX, Scripts
 
@@ -39,6 +43,14 @@ USERS = ["ann@example.org", "ben@example.org"]
 # Dovecot's configuration would expand parts of this password.
 MASTER = User("migration", 'made-up %{user} $HOME <"=\\ for-the-migration')
 ACCOUNTS = (*(User(name, PASSWORD) for name in USERS), MASTER)
+# Courier's further users, who have used only POP3. Homing does not copy a large INBOX again for its UIDLs.
+MAILDIRS = (
+    MaildirPlan("olga@example.org", (Oddity.WRONG_SIZE, Oddity.LINKED_FOLDER, Oddity.RAW_NAME), unread_messages=120),
+    MaildirPlan("otto@example.org", (Oddity.EIGHT_BIT_HEADER,), (Advice.ACCEPT_UIDLS,)),
+    MaildirPlan("owen@example.org", (Oddity.LINE_END,), (Advice.ACCEPT_SIZES,)),
+)
+# The owner of Courier's mail.
+MAIL_UID = 8
 FOLDERS = ("INBOX", "INBOX.Bills", "INBOX.Bills.Old ones", "INBOX.Entw\u00fcrfe")
 FLAGS = ("", "\\Seen \\Answered", "\\Deleted", "\\Flagged $Label1", "")
 SCRIPT = b'require "fileinto";\r\nif header :contains "subject" "invoice" { fileinto "INBOX.Bills"; }\r\n'
@@ -89,7 +101,7 @@ class Site:
         recipe += block("docs/migrate/imap-server.md", "dovecot-2.4", "pop3_migration")
         recipe = localized(recipe).replace("SECRET", DOVEADM_PASSWORD)
         settings = Settings("2.4", prefix="INBOX.", separator=".", doveadm_port=None, more=recipe)
-        Dovecot(SITE / "new", NEW, settings, USERS)
+        Dovecot(SITE / "new", NEW, settings, [*USERS, *(plan.name for plan in MAILDIRS)])
         secret_file(SITE / "doveadm-password", DOVEADM_PASSWORD)
         secret_file(SITE / "migration-password", MASTER.password)
         self.start_proxy(proxy_settings)
@@ -143,6 +155,17 @@ class Site:
         for user in USERS:
             must_be("filed invoices", self._subjects(user, "INBOX.Bills")[self.postfix.accepted[-1]], 1)
         passed("the Sieve script files new mail")
+
+    def migrate_files(self, plan: MaildirPlan) -> None:
+        maildir = OldMaildir(plan, ROOT / "srv" / plan.name / "Maildir", MAIL_UID)
+        maildir.migrate(partial(self._run_for, plan.name))
+        old, new = (read_mailbox(self._login(address, plan.name)) for address in (OLD, NEW))
+        must_be(f"faults in {plan.name}'s copy", list(maildir.faults(old, new)), [])
+        passed(f"an unopened Maildir with \\Deleted mail and {', '.join(plan.oddities)} migrates as declared")
+
+    def _run_for(self, user: str, accepted: Sequence[str]) -> Run:
+        options = (f"--accept={kind}" for kind in accepted)
+        return self.proxy.migrate(user, "--to", "new", "--allow-clear-text", "--yes", *options)
 
     def _login(self, address: str, user: str) -> Login:
         return Login(address, user, PASSWORD, sieve_port=4190 if self._has_sieve else None)
@@ -262,7 +285,7 @@ def add_second_password() -> None:
 
 
 def from_courier() -> None:
-    other_servers.start_courier(OLD, ACCOUNTS)
+    other_servers.start_courier(OLD, (*ACCOUNTS, *(User(plan.name, PASSWORD) for plan in MAILDIRS)))
     maildirs = ", ".join(f"{user}={user}/Maildir/" for user in USERS)
     into_maildirs = [
         "virtual_mailbox_domains = example.org",
@@ -283,6 +306,8 @@ def from_courier() -> None:
         wait_until("mail waits in the queue", lambda: '"deferred"' in run("postqueue", "-j"))
         site.migrate()
     site.check_outcome()
+    for plan in MAILDIRS:
+        site.migrate_files(plan)
 
 
 SOURCES = {"cyrus": from_cyrus, "courier": from_courier}

@@ -52,6 +52,46 @@ class Remedy(StrEnum):
     SPLIT = "--split-shared"
 
 
+class Oddity(StrEnum):
+    """What an account has collected in twenty years."""
+
+    WRONG_SIZE = "a wrong S="
+    LINE_END = "a line that ends with CR CR LF"
+    EIGHT_BIT_HEADER = "a header in Latin-1"
+    LINKED_FOLDER = "two links to a folder"
+    RAW_NAME = "a directory in UTF-8"
+    SIEVE_LINK = "the link .dovecot.sieve among the folders"
+    OLD_FILTER = "a script with imapflags"
+    NOLOGIN = "nologin"
+
+
+class Advice(StrEnum):
+    """The words by which a failed run names its remedy."""
+
+    IGNORE_SIZES = "maildir_broken_filename_sizes = yes"
+    STAT_DIRECTORIES = "maildir_stat_dirs = yes"
+    ACCEPT_SIZES = "--accept sizes"
+    ACCEPT_UIDLS = "--accept uidls"
+    RENAME = "rename that to"
+    CORRECT_SCRIPT = "unknown Sieve capability"
+    ADD_PASSDB = "#locked-accounts"
+
+
+@dataclass(frozen=True)
+class MaildirPlan:
+    """A user whose Maildir is written as files. No server opens it before the migration."""
+
+    name: str
+    oddities: tuple[Oddity, ...] = ()
+    # Each must be printed, and the user must migrate once all are followed.
+    advice: tuple[Advice, ...] = ()
+    unread_messages: int = 2
+
+    def __str__(self) -> str:
+        remedies = "".join(f"\n    only after the advice: {advice}" for advice in self.advice)
+        return f"  {self.name} must be migrated\n    files with: {', '.join(self.oddities)}{remedies}"
+
+
 @dataclass(frozen=True)
 class UserPlan:
     name: str
@@ -95,6 +135,7 @@ class SitePlan:
     # Whether the last run takes its users by --domain, and not by --from.
     is_by_domain: bool
     users: tuple[UserPlan, ...]
+    maildirs: tuple[MaildirPlan, ...] = ()
 
     @property
     def is_by_imapc(self) -> bool:
@@ -113,7 +154,7 @@ class SitePlan:
 
     def __str__(self) -> str:
         old, new = ("; ".join(_unusual(side)) for side in (self.old, self.new))
-        return "\n".join([self.title, f"  old: {old}", f"  new: {new}", *map(str, self.users)])
+        return "\n".join([self.title, f"  old: {old}", f"  new: {new}", *map(str, self.users + self.maildirs)])
 
 
 def _unusual(record: Settings | UserPlan) -> list[str]:

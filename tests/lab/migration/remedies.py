@@ -150,6 +150,8 @@ def script_file(stack: ExitStack) -> None:
     script = site.old.home(ANN) / ".dovecot.sieve"
     script.unlink()
     script.write_text("discard;\n")
+    search = block("docs/migrate/old-maildirs.md", "bash", "find").replace("/var/vmail", str(site.old.directory))
+    assert subprocess.check_output(search, shell=True, text=True) == f"{script}\n"
     os.utime(script, (1_500_000_000, 1_500_000_000))
     with Sieve(site.new.login(ANN)) as sieve:
         sieve.put("stock", b"keep;\r\n", is_active=True)
@@ -159,6 +161,21 @@ def script_file(stack: ExitStack) -> None:
     script.touch()
     assert "could not compare the text" in site.migrates(ANN).output
     assert (site.new.home(ANN) / script.name).read_text() == "discard;\n"
+
+
+def links(stack: ExitStack) -> None:
+    """The copy of a link follows an expunge between two runs, and its foreign mail is still found."""
+    site = Site(stack, V23, V24)
+    for user in (ANN, BEN):
+        (site.old.home(user) / "maildir/.Job").symlink_to(".Work")
+        (site.old.home(user) / "sieve/main.sieve").write_text('require "imapflags";')
+        site.expect(75, "Sieve script main: the new backend cannot compile it", user)
+    site.old.doveadm("expunge", "-u", ANN, "mailbox", "Work", "all")
+    accepted = site.migrates(ANN, "--accept", "sieve").report[ANN]["accepted_differences"]
+    assert accepted == [{"kind": "sieve", "folder": None, "count": 1}], accepted
+    with Imap(site.new.login(BEN)) as imap:
+        imap.command("APPEND Job", b"Subject: stray\r\n\r\n")
+    site.expect(75, "never had (folder Job: 1 message)", BEN)
 
 
 def lost_source(stack: ExitStack) -> None:
@@ -321,7 +338,7 @@ def tls(stack: ExitStack) -> None:
     site.judge(ANN, site.new)
 
 
-BY_DSYNC = (selection, used_inbox, names, separator, script_file, lost_source, virtual_folder, group, pair)
+BY_DSYNC = (selection, used_inbox, names, separator, script_file, links, lost_source, virtual_folder, group, pair)
 WITH_LOGINS = (stock_settings, mbox, public_name, uidl_format, own_command, wrong_view, unlisted, tls)
 CASES: dict[str, Callable[[ExitStack], None]] = {case.__name__: case for case in (*BY_DSYNC, *WITH_LOGINS)}
 

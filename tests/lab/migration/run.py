@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Migrates untidy sites between real Dovecots, and judges each mailbox as its user's clients see it.
 
-A seed stands for one site, and declares the outcome for each user. Only foreign mail and shared folders may refuse a
-user. No mail may be gone then, and the printed remedy must work.
+A seed stands for one site, and declares the outcome for each user. Only foreign mail, shared folders and old Maildirs
+may stop a user. No mail may be gone then, and the printed remedy must work.
 
 Needs root and `tests/setup.sh`. Everything runs in namespaces of its own, and ends with this program.
 
@@ -23,7 +23,7 @@ sys.path.append(str(Path(__file__).resolve().parents[1]))
 
 import isolation
 from clients import Rejected
-from generator import USERS, draw_site
+from generator import MAILDIR_USER, USERS, draw_site
 from plan import DOMAIN, SitePlan
 from servers import Servers, start
 from trial import Trial
@@ -45,7 +45,8 @@ def seed_list(text: str) -> list[int]:
 
 def narrowed(plan: SitePlan, name: str) -> SitePlan:
     """The site with only this user, and the one who shares a folder with that user."""
-    return replace(plan, users=tuple(user for user in plan.users if name in (user.name, user.guest, user.host)))
+    users = tuple(user for user in plan.users if name in (user.name, user.guest, user.host))
+    return replace(plan, users=users, maildirs=tuple(user for user in plan.maildirs if user.name == name))
 
 
 def print_evidence(plan: SitePlan, servers: Servers) -> None:
@@ -81,7 +82,7 @@ def passes(plan: SitePlan, keep: Path | None) -> bool:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seeds", type=seed_list, required=True, help="such as 1-50, or 3,7,10-12")
-    parser.add_argument("--user", choices=USERS, help="leave out the other users of each site")
+    parser.add_argument("--user", choices=(*USERS, MAILDIR_USER), help="leave out the other users of each site")
     parser.add_argument("--describe", action="store_true", help="only print the sites and their declared outcomes")
     parser.add_argument("--keep", type=Path, metavar="DIRECTORY", help="copy the files of failed sites there")
     options = parser.parse_args()

@@ -35,15 +35,16 @@ class Servers:
 def start(plan: SitePlan) -> Iterator[Servers]:
     """The end of the `with` block stops them, and removes their files."""
     directory = make_directory(SITE / f"seed-{plan.seed}")
-    names = [user.name for user in plan.users]
+    names = [user.name for user in plan.users + plan.maildirs]
     with ExitStack() as stack:
         stack.callback(shutil.rmtree, directory, ignore_errors=True)
         old = stack.enter_context(Dovecot(directory / "old", OLD, plan.old, names))
         behind_relay = replace(plan.new, doveadm_port=PORT_BEHIND_RELAY, more=_recipes(plan))
         new = stack.enter_context(Dovecot(directory / "new", NEW, behind_relay, names))
         actions = stack.enter_context(relay(NEW, DOVEADM_PORT, PORT_BEHIND_RELAY))
+        for name in names:
+            _backdate(old, name)
         for user in plan.users:
-            _backdate(old, user.name)
             if Leftover.HALF_COPY in user.leftovers:
                 stack.enter_context(small_disk(new.home(user.name)))
         protocols = [protocol for protocol in PORTS if protocol != "managesieve" or plan.old.has_homes]

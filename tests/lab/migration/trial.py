@@ -1,6 +1,7 @@
 """Migrates the users of a planned site as an operator would, and notes where the outcome is not the declared one."""
 
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from unicodedata import normalize
@@ -11,7 +12,8 @@ from clients import Imap, Login, Rejected, folder_name
 from dovecot import MASTER_PASSWORD
 from dovecot_settings import DOVEADM_PASSWORD
 from judge import Mailbox, differences, lost_mail, read_mailbox
-from plan import DOMAIN, Leftover, Remedy, SitePlan, UserPlan
+from old_maildir import DovecotMaildir
+from plan import DOMAIN, Leftover, MaildirPlan, Oddity, Remedy, SitePlan, UserPlan
 from proxy import Run
 from servers import Servers
 
@@ -31,6 +33,8 @@ class Trial:
         self._expected: dict[UserPlan, Mailbox] = {}
 
     def run(self) -> None:
+        for maildir in self._plan.maildirs:
+            self._migrate_files(maildir)
         users = self._plan.users
         for user in users:
             self._prepare(user)
@@ -52,6 +56,19 @@ class Trial:
         if others:
             self._expect_migration(others, *self._selection(others))
         self._check_secrets()
+
+    def _migrate_files(self, user: MaildirPlan) -> None:
+        backends = self._servers.old, self._servers.new
+        maildir = DovecotMaildir(user, *backends)
+        self._servers.during_first_pass[user.name] = maildir.send_mail
+        maildir.migrate(lambda kinds: self._migrate(user.name, *(f"--accept={kind}" for kind in kinds)))
+        if Oddity.NOLOGIN in user.oddities:
+            for backend in backends:
+                with suppress(Rejected), Imap(backend.login(user.name)):
+                    self.faults.append(f"{user.name} is no longer locked at {backend.address}")
+            maildir.set_locked(False)
+        old, new = (read_mailbox(backend.login(user.name)) for backend in backends)
+        self.faults += [f"{user.name}: {fault}" for fault in maildir.faults(old, new)]
 
     def _at_proxy(self, user: UserPlan) -> Login:
         return replace(self._servers.old.login(user.name), address=self._servers.proxy.address)
