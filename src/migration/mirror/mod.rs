@@ -42,7 +42,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 const CRASH: &str = "If the separators differ, give the new backend the old one within `protocol doveadm` \
                      (docs/migrate/verification.md#namespaces)";
 /// Words in dsync's errors, and the remedy for each.
-const REMEDIES: [(&str, &str); 8] = [
+const REMEDIES: [(&str, &str); 9] = [
     ("Raw backtrace", CRASH),
     ("EOF (last sent=mailbox", CRASH),
     (
@@ -70,6 +70,11 @@ const REMEDIES: [(&str, &str); 8] = [
         "POP3 UIDLs couldn't be synced",
         "The new backend must reach POP3 at the old one. Where logins need TLS that is port 995, unless you use \
          --allow-clear-text",
+    ),
+    (
+        "dot-input stream ends",
+        "The old backend has stopped within a message, and its log names the file. `Cached message size` there needs \
+         maildir_broken_filename_sizes = yes",
     ),
 ];
 
@@ -175,6 +180,7 @@ impl<'a> Mirror<'a> {
         let mut lock = &["-l", LOCK_WAIT][..];
         let mut attempts = 0;
         let mut restarts = 0;
+        let mut fault = None;
         // The step's time limit ends the wait for another dsync.
         loop {
             let answer = self.attempt(&[command, &["-R"], lock, &options].concat())?;
@@ -201,9 +207,11 @@ impl<'a> Mirror<'a> {
                 restarts += 1;
                 continue;
             }
+            // The source's log lines do not reach the target in every attempt.
+            fault = maildir_fault(&answer).or(fault);
             attempts += 1;
             if attempts == ATTEMPTS {
-                return Err(self.failure(&answer));
+                return Err(self.failure(&answer, fault));
             }
         }
     }
@@ -237,14 +245,14 @@ impl<'a> Mirror<'a> {
         Some(())
     }
 
-    fn failure(&self, answer: &CommandAnswer) -> CopyError {
+    fn failure(&self, answer: &CommandAnswer, fault: Option<String>) -> CopyError {
         let failed = |why: String| {
             CopyError::Failed(format!(
                 "dsync at {} from {} has failed: {why}",
                 self.target.account.backend, self.source.backend,
             ))
         };
-        if let Some(fault) = maildir_fault(answer) {
+        if let Some(fault) = fault {
             return failed(fault);
         }
         let error = failed(answer.error());
