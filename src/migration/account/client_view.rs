@@ -301,11 +301,12 @@ impl View for ClientView<'_> {
         for name in &names {
             let examine = [b"EXAMINE", &quoted(name)[..]];
             let reply = session.ask(&examine)?;
-            // Dovecot lists a deleted parent in a Maildir without \Noselect.
+            // Dovecot lists a deleted parent in a Maildir without \Noselect, and at times the root of a namespace.
             if !reply.is_ok && reply.status.contains("doesn't exist") {
                 let namespace = self.namespaces.containing(name);
                 let below = format!("{name}{}", namespace.separator);
-                if names.iter().any(|other| other.starts_with(&below)) {
+                let is_root = below == namespace.prefix;
+                if is_root || names.iter().any(|other| other.starts_with(&below)) {
                     continue;
                 }
                 if name.contains('&') {
