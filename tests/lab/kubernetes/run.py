@@ -20,6 +20,8 @@ Without an argument all phases run:
     reinstall         three replicas on the volumes of five, by Helm and rendered twice; scaling down; an eviction
     released          uninstalling; an upgrade from the chart 1.0.0, and a rollback
 
+The cluster has one node. Its network ignores NetworkPolicies, and its pods have no resource limits.
+
 Needs root and `tests/setup.sh kubernetes`. Everything runs in namespaces of its own, for processes, mounts and the
 network, and ends with this program. The logs and mailboxes of a failed run are kept.
 
