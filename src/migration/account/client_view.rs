@@ -301,12 +301,11 @@ impl View for ClientView<'_> {
         for name in &names {
             let examine = [b"EXAMINE", &quoted(name)[..]];
             let reply = session.ask(&examine)?;
-            // Dovecot lists a deleted parent in a Maildir without \Noselect, and at times the root of a namespace.
+            // Dovecot lists a deleted parent in a Maildir without \Noselect.
             if !reply.is_ok && reply.status.contains("doesn't exist") {
                 let namespace = self.namespaces.containing(name);
                 let below = format!("{name}{}", namespace.separator);
-                let is_root = below == namespace.prefix;
-                if is_root || names.iter().any(|other| other.starts_with(&below)) {
+                if names.iter().any(|other| other.starts_with(&below)) {
                     continue;
                 }
                 if name.contains('&') {
@@ -318,6 +317,11 @@ impl View for ClientView<'_> {
                         &name,
                         directory.as_bytes(),
                     ));
+                }
+                // After a mirror by imapc the target may list the root of an empty namespace so. If the source has such a
+                // folder, the comparison reports it as missing.
+                if self.account.backend.id != self.account.request.from {
+                    continue;
                 }
             }
             let reply = session.require(&examine, reply)?;
