@@ -59,11 +59,11 @@ pub(super) struct Ending {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) suspended_ms: Option<u64>,
     /// The ways in which the copy differs, by the operator's leave.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    accepted: Vec<DifferenceKind>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    accepted: Box<[DifferenceKind]>,
     /// The same, with folders and counts.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    accepted_differences: Vec<AcceptedDifference>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    accepted_differences: Box<[AcceptedDifference]>,
     /// What may differ unseen, each with its reason.
     pub(super) not_compared: Vec<String>,
 }
@@ -75,8 +75,8 @@ impl Ending {
             detail: detail.into(),
             messages: None,
             suspended_ms: None,
-            accepted: Vec::new(),
-            accepted_differences: Vec::new(),
+            accepted: Box::default(),
+            accepted_differences: Box::default(),
             not_compared: Vec::new(),
         }
     }
@@ -84,9 +84,8 @@ impl Ending {
     /// Adds the result of the last step at the proxy.
     pub(super) fn add_comparison(&mut self, status: &CopyStatus) {
         self.messages = Some(status.messages);
-        self.accepted.clone_from(&status.accepted);
-        self.accepted_differences
-            .clone_from(&status.accepted_differences);
+        self.accepted = status.accepted.as_slice().into();
+        self.accepted_differences = status.accepted_differences.as_slice().into();
         self.not_compared.clone_from(&status.not_compared);
         if status.method.is_none() {
             let text = "sizes, dates, UIDLs, the text of Sieve scripts, ACLs and METADATA (the proxy is too old)";
