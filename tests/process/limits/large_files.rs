@@ -74,7 +74,7 @@ fn a_scan_without_room_leaves_out_new_certificates_and_takes_renewals() {
     let ground = ground();
     let live = tempfile::tempdir().unwrap();
     make(live.path(), "old.example");
-    // So many cores bring the cap to 128 MiB, of which 8 stay free.
+    // these cores bring the cap to 128 MiB, of which 8 stay free.
     let site = with_certificates(lone(ground.site), live.path()).set("cores", "20");
     open_to_all(&site);
     let proxy = site.start();

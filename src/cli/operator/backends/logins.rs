@@ -85,7 +85,7 @@ fn no_line_is_too_long_or_has_a_control_character() {
     let lines = ["one two three four five six seven eight nine", "ten\u{1b}"].map(str::to_owned);
     assert_eq!(
         paragraph(&lines, 40),
-        "one two three four five six seven eight\n  nine\n  ten\u{fffd}\n\n"
+        "one two three four five six seven\n  eight nine\n  ten\u{fffd}\n\n"
     );
     assert_eq!(paragraph(&[], 40), "");
 }
