@@ -286,7 +286,9 @@ fn both_names_of_a_setting_give_one_configuration() {
              [[listener]]\ntype = 'ring'\naddress = '10.1.0.2:9090'\n"
         );
         let loaded = parse(Path::new("t.toml"), &text, &Lab, &Sockets::FromSettings);
-        let settings = loaded.expect("it is valid").settings;
+        let mut settings = loaded.expect("it is valid").settings;
+        // Only messages use these.
+        settings.older_names.clear();
         format!("{settings:?}")
     };
     assert_eq!(
