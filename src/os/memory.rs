@@ -148,7 +148,7 @@ pub struct MemoryShortage {
 /// Call it before `needed` bytes are allocated.
 ///
 /// # Errors
-/// They do not fit below a cap.
+/// The bytes do not fit below a cap.
 pub fn check_room(needed: u64) -> Result<(), MemoryShortage> {
     let too_small = || MemoryCaps::own().room().filter(|room| !room.fits(needed));
     if needed <= SMALL_LOAD || too_small().is_none() {

@@ -210,7 +210,7 @@ pub struct CopyStatus {
     /// The differences that the last copy has found, and that were accepted.
     #[serde(default)]
     pub accepted: Vec<DifferenceKind>,
-    /// The same, with folders and counts.
+    /// The accepted differences, with folders and counts.
     #[serde(default)]
     pub accepted_differences: Vec<AcceptedDifference>,
     /// The new backend's state, to pass to the last copy.

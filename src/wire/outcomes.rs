@@ -105,7 +105,7 @@ pub struct OutcomeRow {
 
 /// A login that a backend has rejected, from a network where its user has logged in before.
 ///
-/// It is no [`Fault`]: most are wrong passwords, and a proxy of 1.1.0 cannot read evidence with an unknown fault.
+/// A rejection is no [`Fault`]: most are wrong passwords, and 1.1.0 cannot read evidence with an unknown fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RejectedLogin {
     /// The backend that has rejected the name or the password.

@@ -69,7 +69,7 @@ impl<'a> ClientView<'a> {
 
     /// Selects the folders that Courier has never opened. Until then their UIDVALIDITY is the present time.
     ///
-    /// That clears only `\Recent`. EXAMINE leaves each folder again, since CLOSE would expunge `\Deleted` mail.
+    /// SELECT clears only `\Recent`. EXAMINE leaves each folder again, since CLOSE would expunge `\Deleted` mail.
     pub fn settle_uids(&self) -> Result<(), CopyError> {
         let mut session = self.account.log_in(Protocol::Imap)?;
         if session

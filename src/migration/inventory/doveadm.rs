@@ -151,7 +151,7 @@ impl MailInventory {
     /// that all names have the same messages.
     ///
     /// # Errors
-    /// Those of `directory`.
+    /// The first error that `directory` returns.
     pub fn with_links<E>(
         mut self,
         mut directory: impl FnMut(&str) -> Result<Vec<u8>, E>,

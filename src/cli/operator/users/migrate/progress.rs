@@ -61,7 +61,7 @@ pub(super) struct Ending {
     /// The ways in which the copy differs, by the operator's leave.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     accepted: Box<[DifferenceKind]>,
-    /// The same, with folders and counts.
+    /// The accepted differences, with folders and counts.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     accepted_differences: Box<[AcceptedDifference]>,
     /// What may differ unseen, each with its reason.
