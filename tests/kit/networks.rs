@@ -1,5 +1,7 @@
 //! Loopback addresses that no other test has, of this program or of any other on the machine.
 
+use std::fs::File;
+use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, UdpSocket};
 use std::process;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -52,14 +54,18 @@ impl Network {
 /// Whether a program still listens there: what a test has started may need a moment to end.
 fn is_in_use([high, low]: [u8; 2]) -> bool {
     const LISTENS: &str = "0A";
-    let sockets = std::fs::read_to_string("/proc/self/net/tcp").unwrap();
+    let table = BufReader::new(File::open("/proc/self/net/tcp").unwrap());
     // As "  0: 0100007F:4AF0 00000000:0000 0A ..." for 127.0.0.1.
+    let listener_address = |line: String| {
+        let fields = Vec::from_iter(line.split_whitespace().take(4));
+        (fields[3] == LISTENS).then(|| fields[1].to_owned())
+    };
+    // The kernel lists the listeners first. Thousands of connections in TIME_WAIT may follow.
+    let sockets = table.lines().skip(1).map(Result::unwrap);
     let network = format!("{low:02X}{high:02X}7F:");
-    sockets.lines().any(|line| {
-        let mut fields = line.split_whitespace().skip(1);
-        let is_there = |address: &str| address.get(2..9) == Some(&network);
-        fields.next().is_some_and(is_there) && fields.nth(1) == Some(LISTENS)
-    })
+    sockets
+        .map_while(listener_address)
+        .any(|address| address[2..].starts_with(&network))
 }
 
 fn at(network: [u8; 2], host: u8) -> Ipv4Addr {
