@@ -9,7 +9,8 @@ use crate::process::tls::certificates::{make, with_certificates};
 use homing_kit::imap_backend::{Backend, OFFER};
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::homing::{PROGRAM, run};
-use homing_kit::standalone::{Homing, wait_until};
+use homing_kit::standalone::line::Line;
+use homing_kit::standalone::{Homing, Site, wait_until};
 
 /// Sets the soft `LimitDATA=` of a running proxy to this many MiB above what it uses.
 fn leave_room(proxy: &Homing, mebibytes: u64) {
@@ -28,6 +29,14 @@ fn leave_room(proxy: &Homing, mebibytes: u64) {
     command.args([format!("--pid={}", proxy.pid()), format!("--data={cap}:")]);
     let (status, _, error) = run(command);
     assert_eq!(status, 0, "{error}");
+}
+
+/// The command that starts a proxy with a `LimitDATA=` of this many MiB.
+fn capped_command(site: &Site, mebibytes: u64) -> Command {
+    let mut command = Command::new("prlimit");
+    command.arg(format!("--data={}", mebibytes << 20));
+    command.args([PROGRAM, "run", "-c"]).arg(site.config());
+    command
 }
 
 /// A default domain by which short lines become long names.
@@ -50,15 +59,42 @@ fn a_start_is_refused_if_its_aliases_leave_no_room_for_the_threads() {
         .set("username_alias_file", &format!("{aliases:?}"));
     open_to_all(&site);
     site.write();
-    let mut command = Command::new("prlimit");
-    command.arg(format!("--data={}", 48 << 20));
-    command.args([PROGRAM, "run", "-c"]).arg(site.config());
-    let (status, _, log) = run(command);
+    let (status, _, log) = run(capped_command(&site, 48));
     assert!(
         status == 69 && log.contains("the start needs about"),
         "{log}"
     );
     assert!(log.contains("raise LimitDATA="), "{log}");
+}
+
+#[test]
+fn an_upgrade_without_room_for_its_threads_is_refused_and_ends_no_session() {
+    // The map is loaded before the old process sends its state, and the aliases after that.
+    for (setting, text) in [
+        ("user_map", "* -\n"),
+        ("username_alias_file", "sales ann\n"),
+    ] {
+        let ground = ground();
+        let file = ground.site.path("file");
+        fs::write(&file, text).unwrap();
+        let site = lone(ground.site)
+            .set(setting, &format!("{file:?}"))
+            .set("cores", "1");
+        open_to_all(&site);
+        let command = capped_command(&site, 96);
+        let mut proxy = Line::start_with(site, command);
+        let mut session = Client::log_in(ground.imap, "ann");
+
+        let larger = proxy.site.text().replace("cores = 1", "cores = 20");
+        fs::write(proxy.site.config(), larger).unwrap();
+        proxy.upgrade_in_vain();
+        wait_until("the remedy", || proxy.log().contains("raise LimitDATA="));
+        assert_eq!(session.ask("b NOOP"), "b OK done NOOP");
+
+        proxy.site.write();
+        proxy.upgrade();
+        assert_eq!(session.ask("b NOOP"), "b OK done NOOP");
+    }
 }
 
 #[test]
