@@ -1,9 +1,11 @@
 //! A fenced tier goes from the release to today's program and back, one proxy at a time (docs/operate/upgrades.md).
 
 use std::fs;
+use std::process::Command;
 
 use homing_kit::imap_backend::Backend;
 use homing_kit::standalone::client::Client;
+use homing_kit::standalone::homing::run;
 use homing_kit::tier::{HEALTH_PORT, Tier};
 
 use crate::e2e::dovecot::HOMING;
@@ -15,16 +17,17 @@ use crate::successor::put;
 
 const PROXIES: usize = 3;
 
-fn start_released() -> Tier<Backend, Line> {
+/// Starts `program` at each proxy. Several proxies are fenced.
+fn start(program: &str, proxies: usize) -> Tier<Backend, Line> {
     Tier::builder()
-        .proxies(PROXIES)
+        .proxies(proxies)
         .imap_backends(2)
         .listener("health", HEALTH_PORT, "")
-        .set("director_fencing", "true")
+        .set("director_fencing", &(proxies > 1).to_string())
         .set("auth_default_domain", "\"example.org\"")
         .set_path("state_path", "state")
         .start_with(|site, _| {
-            put(&released(), &site.path("homing"));
+            put(program, &site.path("homing"));
             let command = run_installed(&site);
             Line::begin(site, command)
         })
@@ -40,7 +43,7 @@ fn log_in_twice(tier: &Tier<Backend, Line>, proxy: usize) -> [Client; 2] {
 
 #[test]
 fn a_tier_upgrades_and_goes_back_with_its_sessions_and_state() {
-    let mut tier = start_released();
+    let mut tier = start(&released(), PROXIES);
     wait_until("the lease", || tier.try_login(0, "ann").1.contains("a OK"));
     // Only the user table has this place.
     let moved_to = 1 - tier.backend_of(0, "ann").unwrap();
@@ -81,4 +84,27 @@ fn a_tier_upgrades_and_goes_back_with_its_sessions_and_state() {
             assert_eq!(output_of(site, "ban").matches("192.0.2.").count(), bans);
         }
     }
+}
+
+#[test]
+fn a_renamed_user_stays_suspended_after_the_steps_for_going_back() {
+    let mut tier = start(HOMING, 1);
+    let line = &mut tier.proxies[0];
+    output_of(&line.site, "user suspend dora");
+    line.site.change("auth_default_domain", "\"example.net\"");
+    line.site.write();
+    output_of(&line.site, "reload");
+
+    let mut check = Command::new(HOMING);
+    check.arg("check").arg(line.site.config());
+    let (_, warnings, _) = run(check);
+    let renamed = "dora@example.net is suspended under its former name dora@example.org";
+    assert!(warnings.contains(renamed), "{warnings}");
+    output_of(&line.site, "user suspend dora@example.net");
+    put(&released(), &line.site.path("homing"));
+    line.upgrade();
+
+    wait_until("a login", || tier.try_login(0, "ann").1.contains("a OK"));
+    let (_, response) = tier.try_login(0, "dora");
+    assert!(response.contains("a NO [UNAVAILABLE]"), "{response}");
 }
