@@ -45,7 +45,12 @@ fn released_results_are_read_and_their_fields_are_still_there() {
     says(
         &loadgen(directory.path(), &["compare", one, two]),
         0,
-        &["latency p99.9", "A  one\nB  two"],
+        &[
+            "A  one\nB  two",
+            "logins per second            483/s          489/s    1.013\n",
+            "latency p50                2.74 ms       133.4 µs    0.049\n",
+            "latency p99.9             59.93 ms       34.80 ms    0.581\n",
+        ],
     );
     says(
         &loadgen(directory.path(), &["plot", "-o", "sheet.svg", one, two]),
@@ -115,7 +120,7 @@ fn results_are_judged_compared_and_added_up() {
     );
 
     let same = ["compare", "--fail-if-worse", "5", "a/1.json", "a/1.json"];
-    says(&loadgen(here, &same), 0, &["/s ", " µs"]);
+    says(&loadgen(here, &same), 0, &["/s    1.000\n"]);
     // Another that is slower by half.
     let path = here.join("b/1.json");
     let mut slow: serde_json::Value =
