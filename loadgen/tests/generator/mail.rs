@@ -108,14 +108,18 @@ fn sessions_are_held_and_idle() {
 #[test]
 fn a_user_on_another_backend_by_another_door_fails_the_run() {
     let good = start(MailProtocol::Imap, Security::Plain, right);
-    let bad = start(MailProtocol::Imap, Security::Plain, |_, user, _| {
-        Verdict::In(match user {
-            "user7" => "10.0.0.99".to_owned(),
-            _ => backend(user),
-        })
+    let bad = start(MailProtocol::Imap, Security::Plain, |_, _, _| {
+        Verdict::In("10.0.0.99".to_owned())
     });
     assert!(run(&plan(&[&good, &good])).passed());
-    let report = run(&plan(&[&good, &bad]));
+    // Each connection gets a login, but the scheduler decides whose. Only a single user is sure to reach both targets.
+    let report = run(&Plan {
+        users: Users::Known {
+            count: 1,
+            preload: true,
+        },
+        ..plan(&[&good, &bad])
+    });
     assert!(
         !report.passed() && report.errors.other_backend > 0,
         "{report}"

@@ -1,7 +1,7 @@
 //! Several directors at once: one service, whichever of them answers.
 
 use crate::scripted::{Answer, director, plan, right};
-use loadgen::{Load, Plan, Retry, Target};
+use loadgen::{Load, Plan, Retry, Target, Users};
 use std::time::Duration;
 
 #[test]
@@ -9,18 +9,22 @@ fn a_user_must_be_on_the_same_backend_at_every_director() {
     let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let first = director(one.path(), |_, id, user| Answer::Line(right(id, user)));
     let second = director(two.path(), |_, id, user| {
-        let mut line = right(id, user);
-        if user == "user13" {
-            line.push('9');
-        }
-        Answer::Line(line)
+        Answer::Line(right(id, user) + "9")
     });
     let both = |one, two| Plan {
         targets: vec![Target::Authreply(one), Target::Authreply(two)],
         connections: 2,
         ..plan(&first)
     };
-    let report = loadgen::run(&both(first.clone(), second), |_| {}).unwrap();
+    // Each connection gets lookups, but the scheduler decides whose. Only a single user is sure to reach both directors.
+    let one_user = Plan {
+        users: Users::Known {
+            count: 1,
+            preload: true,
+        },
+        ..both(first.clone(), second)
+    };
+    let report = loadgen::run(&one_user, |_| {}).unwrap();
     assert!(
         !report.passed() && report.errors.other_backend > 0,
         "{report}"
