@@ -35,7 +35,7 @@ BY_DRIVER = test(/^process::(sessions::(half_close|orderly_close|kicks)|limits::
     | test(/^interop::(tls::records|daemon::listeners)::|::moves::an_ordinary_close_/)
 # What the optimiser could break: the allocator, the drivers, the sandbox, TLS records and the values of an upgrade.
 OPTIMISED = test(/^process::(upgrade::sessions::ten_upgrades|tls::fatal_alerts|limits::hostile_peers|lookups::(garbage|secrets))/) \
-    | test(/^process::(login::protocols|lmtp::delivery|ring::placement|sessions::orderly_close)::/) \
+    | test(/^process::(login::protocols|lmtp::delivery|ring::placement|sessions::orderly_close|daemon::uptime)::/) \
     | test(/^process::upgrade::(in_ring::.*_outlast_upgrades$$|lookups::load::)|^interop::(tls::(policy|tickets)|login::tags)::/)
 # These take long, most of it in waiting, so neither test-driver nor test-optimised repeats them.
 WAITING = test(/::lmtp::delivery::a_(fenced_proxy|proxy_that_stood_still)_|::a_backend_that_lies_|::one_that_hides_its_/) \

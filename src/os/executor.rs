@@ -12,6 +12,10 @@
 //! as long as the timer. On a busy machine that happens after some hours, and nothing else ever wakes a loop that waits
 //! by itself. So the timer is one that no thread is stopped for, and the loops never yield: each is the only task of its
 //! executor.
+//!
+//! So a thread's whole life is one poll. When it returns, glommio's `account_vruntime` multiplies its nanoseconds by
+//! 4,194, which exceeds 64 bits after 50.9 days. The product only ranks task queues, and each executor has one queue.
+//! Cargo.toml therefore lets it wrap, and `tests/process/daemon/uptime.rs` fails in a build that does not.
 
 use std::io;
 use std::thread::JoinHandle;
@@ -24,7 +28,7 @@ use crate::driver::may_use_io_uring;
 use crate::threads::{self, Cpus};
 
 /// Longer than anything that a thread is stopped for. A machine that was suspended is no such case: the timer
-/// stands still then.
+/// stands still then. The timer may expire during a poll: glommio reads it only between two.
 const PREEMPTION: Duration = Duration::from_hours(24 * 365);
 
 /// Entries of each of glommio's three rings. Sockets are the driver's, so these rings hold only some timers of control.
@@ -58,6 +62,10 @@ pub fn spawn_mail(core: usize, work: Box<dyn FnOnce() + Send>) -> io::Result<Joi
 
 /// An executor for this thread on this CPU; `None`: there is none to be had.
 pub fn make(cpu: usize) -> Option<LocalExecutor> {
+    with_preemption(cpu, PREEMPTION)
+}
+
+fn with_preemption(cpu: usize, preemption: Duration) -> Option<LocalExecutor> {
     if !may_use_io_uring() {
         return None;
     }
@@ -72,7 +80,7 @@ pub fn make(cpu: usize) -> Option<LocalExecutor> {
     let made = LocalExecutorBuilder::new(placement)
         .io_memory(0)
         .ring_depth(RING_DEPTH)
-        .preempt_timer(PREEMPTION)
+        .preempt_timer(preemption)
         .make();
     let _ = prctl::set_name(&name);
     made.inspect_err(|error| tracing::warn!("a thread runs without io_uring: {}", reason(error)))
@@ -114,6 +122,26 @@ mod tests {
         let ended = receiver.recv_timeout(Duration::from_mins(1));
         assert!(ended.is_ok(), "it sleeps though a task is ready");
         thread.join().unwrap();
+    }
+
+    /// The timer is the kernel's, so a process with shifted clocks does not show this.
+    #[test]
+    fn a_poll_that_outlasts_the_preemption_timer_returns() {
+        const TIMER: Duration = Duration::from_secs(2);
+        let (sender, receiver) = mpsc::channel();
+        std::thread::spawn(move || {
+            let executor =
+                with_preemption(threads::cpu_of_ring(), TIMER).expect("tests have io_uring");
+            let has_expired = executor.run(async {
+                (0..600).any(|_| {
+                    std::thread::sleep(TIMER / 20);
+                    glommio::executor().need_preempt()
+                })
+            });
+            drop(executor);
+            sender.send(has_expired).unwrap();
+        });
+        assert_eq!(receiver.recv_timeout(Duration::from_mins(2)), Ok(true));
     }
 
     #[test]

@@ -17,6 +17,7 @@
 //! | [`networks`] | loopback addresses that no other test has |
 //! | [`dead_socket`] | sockets that refuse every connection |
 //! | [`clock`], [`heartbeat`] | bounded waits, and whether the machine stood still |
+//! | [`shifted_clocks`] | ages a running proxy, or steps its date |
 //! | [`child`] | a test that runs itself again, as a child process |
 //! | [`released`] | the records of releases, and the facts that are compared with them |
 //! | [`user_table`] | user tables for unit tests |
@@ -44,6 +45,7 @@ pub mod networks;
 pub mod nonce_ledger;
 pub mod released;
 pub mod seccomp;
+pub mod shifted_clocks;
 pub mod situations;
 pub mod socketmap;
 pub mod standalone;

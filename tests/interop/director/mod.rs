@@ -22,3 +22,4 @@ pub mod replay;
 pub mod restarts;
 pub mod service;
 pub mod supervised;
+mod uptime;

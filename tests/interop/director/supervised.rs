@@ -287,7 +287,7 @@ fn refuses(case: Case) {
     assert_eq!(tier.visit(&mut client, "imap", "late"), home);
 }
 
-fn logins_work_again(tier: &DirectorTier, client: &mut Client) {
+pub(super) fn logins_work_again(tier: &DirectorTier, client: &mut Client) {
     let order = tier.order("imap.visit", "late");
     wait_until("new logins work again", RECONNECT_LIMIT, || {
         client.ask(&order)["ok"] == true

@@ -251,9 +251,13 @@ impl Director {
 
     /// Starts the director again after [`Self::stop`].
     pub fn run(&mut self) {
+        self.run_by(with_clock(&self.site, self.spec.address));
+    }
+
+    /// As [`Self::run`]. A Homing without a supervisor is started by the command `launcher`, such as `env`.
+    pub fn run_by(&mut self, launcher: Vec<String>) {
         let (log, settings) = (self.log(), self.settings());
-        let clock = with_clock(&self.site, self.spec.address);
-        let become_user = [clock, become_user(&self.spec)].concat();
+        let become_user = [launcher, become_user(&self.spec)].concat();
         match &mut self.running {
             Running::Dovecot(dovecot) => dovecot.run(),
             Running::Homing(running) => {

@@ -22,6 +22,19 @@ pub struct Line {
     main: Pid,
 }
 
+fn spawn(site: &Site, mut command: Command) -> Pid {
+    end_with_us(&mut command);
+    let main = command
+        .env("NOTIFY_SOCKET", site.path("systemd"))
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(File::create(site.path("log")).unwrap())
+        .spawn()
+        .unwrap()
+        .id();
+    Pid::from_raw(main.cast_signed())
+}
+
 impl Line {
     pub fn start(site: Site) -> Line {
         let command = site.command();
@@ -36,7 +49,7 @@ impl Line {
     }
 
     /// Starts Homing, and waits for nothing.
-    pub fn begin(site: Site, mut command: Command) -> Line {
+    pub fn begin(site: Site, command: Command) -> Line {
         // The process that takes over is a child of a process that ends, and then ours.
         nix::sys::prctl::set_child_subreaper(true).unwrap();
         site.write();
@@ -45,17 +58,16 @@ impl Line {
         let open = std::os::unix::fs::PermissionsExt::from_mode(0o777);
         std::fs::set_permissions(&path, open).unwrap();
         notify.set_nonblocking(true).unwrap();
-        end_with_us(&mut command);
-        let main = command
-            .env("NOTIFY_SOCKET", &path)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(File::create(site.path("log")).unwrap())
-            .spawn()
-            .unwrap()
-            .id();
-        let main = Pid::from_raw(main.cast_signed());
+        let main = spawn(&site, command);
         Line { site, notify, main }
+    }
+
+    /// Stops the process, which must end well, and starts `command` with a new log. Waits until it is ready.
+    pub fn restart_with(&mut self, command: Command) {
+        self.signal(Signal::SIGTERM);
+        self.wait_end(self.main);
+        self.main = spawn(&self.site, command);
+        self.hear("READY=1");
     }
 
     /// Whether systemd was told by now that it is ready. What else it was told is forgotten.

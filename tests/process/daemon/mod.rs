@@ -7,3 +7,4 @@ pub mod sandbox;
 pub mod settings;
 pub mod state;
 pub mod threads;
+pub mod uptime;

@@ -1,0 +1,52 @@
+//! A director that has run for months or years, behind Dovecot's login processes.
+
+use crate::interop::rig::cases::PROXY_24;
+use homing_kit::e2e::DirectorPlacement::Standalone;
+use homing_kit::e2e::{Client, DirectorTier, DirectorTierSpec, PATIENCE, User, wait_until};
+use homing_kit::shifted_clocks::{AGES, ShiftedClocks};
+
+use super::supervised::logins_work_again;
+
+fn serve_reload_upgrade_and_stop(director_settings: &'static str) {
+    let clocks = ShiftedClocks::new();
+    let users = ["early", "late"].map(User::proxied).to_vec();
+    let mut tier = DirectorTier::start(&DirectorTierSpec {
+        director_settings,
+        ..DirectorTierSpec::new(PROXY_24.homing(Standalone), users)
+    });
+    let mut client = Client::new();
+    tier.director.stop();
+    tier.director.run_by(clocks.launcher());
+    logins_work_again(&tier, &mut client);
+    tier.open(&mut client, "early");
+    let log = tier.director.log();
+    let count = |text| std::fs::read_to_string(&log).unwrap().matches(text).count();
+    for age in AGES {
+        clocks.age(age);
+        logins_work_again(&tier, &mut client);
+        let home = tier.visit(&mut client, "imap", "late");
+        let reloads = count("reloaded");
+        tier.director.signal(libc::SIGHUP);
+        wait_until("the reload", PATIENCE, || count("reloaded") > reloads);
+        tier.director.upgrade();
+        assert_eq!(tier.visit(&mut client, "imap", "late"), home);
+        assert_eq!(client.session("imap.noop", "early")["ok"], true);
+
+        clocks.age(age);
+        tier.visit(&mut client, "imap", "late");
+        tier.director.stop();
+        tier.director.run_by(clocks.launcher());
+        assert_eq!(tier.director.users().total, 1, "the user of the state file");
+    }
+    assert_eq!(count("panicked"), 0);
+}
+
+#[test]
+fn an_old_director_keeps_its_sessions_and_its_state() {
+    serve_reload_upgrade_and_stop("state_path = \"@SITE@/state\"\n");
+}
+
+#[test]
+fn an_old_director_keeps_its_sessions_and_its_state_by_epoll() {
+    serve_reload_upgrade_and_stop("state_path = \"@SITE@/state\"\nio_driver = \"epoll\"\n");
+}
