@@ -1,6 +1,6 @@
 //! Where a login comes from: the client's addresses, its TLS, and how it has introduced itself.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use crate::outbound::Word;
 
@@ -46,6 +46,34 @@ pub struct Hello {
     pub client: Word,
     /// Whether the client has greeted with EHLO.
     pub is_extended: bool,
+}
+
+impl Hello {
+    /// The value of XCLIENT's HELO: the client's name if that is a domain or an address literal, or else empty.
+    ///
+    /// Dovecot 2.4.5 rejects an XCLIENT with any other name, and earlier versions ignore the field then.
+    pub(crate) fn xclient_name(&self) -> &str {
+        let name = &*self.client;
+        let is_label = |label: &str| !label.is_empty() && !label.contains([':', '[', ']']);
+        let literal = name
+            .strip_prefix('[')
+            .and_then(|rest| rest.strip_suffix(']'));
+        let is_valid = match literal {
+            Some(literal) => is_address(literal),
+            None => name.split('.').all(is_label),
+        };
+        if is_valid { name } else { "" }
+    }
+}
+
+/// Whether the text between two brackets is an address as in RFC 5321, section 4.1.3.
+fn is_address(literal: &str) -> bool {
+    match literal.split_once(':') {
+        Some((tag, address)) => {
+            tag.eq_ignore_ascii_case("IPv6") && address.parse::<Ipv6Addr>().is_ok()
+        }
+        None => literal.parse::<Ipv4Addr>().is_ok(),
+    }
 }
 
 impl Origin {

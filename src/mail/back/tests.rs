@@ -330,6 +330,52 @@ fn submission_takes_tokens_and_says_why_not() {
 }
 
 #[test]
+fn a_malformed_name_is_left_out_of_xclient_and_stays_in_ehlo() {
+    let valid = [
+        "pc",
+        "_pc-.example.org",
+        "[192.0.2.7]",
+        "[ipv6:2001:db8::1]",
+    ];
+    let malformed = [
+        "pc.example.org.",
+        ".pc",
+        "a..b",
+        "pc:8080",
+        "[2001:db8::1]",
+        "[192.0.2]",
+        "[pc]",
+        "[IPv6:x]",
+        "[",
+    ];
+    for name in valid.into_iter().chain(malformed) {
+        let mut origin = Origin::clone(&origin());
+        origin.client = "192.0.2.7:4711".parse().unwrap();
+        origin.hello.client = name.into();
+        let credentials =
+            Credentials::of_password(Mechanism::Plain, b"", b"ok", b"secret").unwrap();
+        let mut back = BackendLogin::new(
+            Protocol::Submission,
+            Arc::new(credentials),
+            Arc::new(origin),
+            StartTls::Never,
+        );
+        answer(&mut back, "220 ready\r\n");
+        let helo = if valid.contains(&name) {
+            format!("HELO={name} ")
+        } else {
+            String::new()
+        };
+        let xclient = answer(&mut back, "250-me\r\n250 XCLIENT ADDR HELO\r\n");
+        assert_eq!(xclient, format!("XCLIENT {helo}ADDR=192.0.2.7\r\n"));
+        assert_eq!(
+            answer(&mut back, "220 ready\r\n"),
+            format!("EHLO {name}\r\n")
+        );
+    }
+}
+
+#[test]
 fn submission_tells_only_what_the_backend_takes() {
     let mut far = Origin::clone(&origin());
     far.client = "[2001:db8::7]:4711".parse().unwrap();

@@ -149,7 +149,7 @@ impl Backend {
     /// Asks the shell for a connection. One to an SMTP server is never reused: Postfix takes no second XCLIENT.
     pub fn dial(&mut self, hold: HoldId, policy: &Policy, context: &mut Context) {
         if policy.reuses_connections && !self.target.route.is_smtp {
-            self.reusable_for = ClientFields::of(&context.origin);
+            self.reusable_for = Some(ClientFields::of(&context.origin));
         }
         context.act(match self.reusable_for {
             Some(fields) => Action::Reuse(self.id, hold, fields),
@@ -177,7 +177,7 @@ impl Backend {
         let name = if knows_name {
             ""
         } else {
-            &*origin.hello.client
+            origin.hello.xclient_name()
         };
         let xclients = self.send_xclient(origin, name);
         // Behind XCLIENT's HELO it keeps Dovecot's Received header as it is on a new connection.
@@ -323,7 +323,7 @@ impl Backend {
     /// The capabilities are known: sends XCLIENT if that is still due, or else MAIL.
     fn begin(&mut self, origin: &Origin) -> Result<(), Failure> {
         if !self.has_sent_xclient
-            && let commands @ 1.. = self.send_xclient(origin, &origin.hello.client)
+            && let commands @ 1.. = self.send_xclient(origin, origin.hello.xclient_name())
         {
             self.stage = Stage::Xclient(commands);
             return Ok(());

@@ -1,7 +1,5 @@
 //! What a backend's connection carries from one transaction to the next.
 
-use std::net::Ipv4Addr;
-
 use crate::backend_dialogue::Capabilities;
 use crate::origin::Origin;
 use crate::outbound::Word;
@@ -18,28 +16,11 @@ pub struct ClientFields {
 }
 
 impl ClientFields {
-    /// `None`: Dovecot might ignore the client's name as malformed, and keep that of the previous client.
-    pub(super) fn of(origin: &Origin) -> Option<ClientFields> {
-        let name = &*origin.hello.client;
-        let fields = ClientFields {
-            has_name: !name.is_empty(),
+    pub(super) fn of(origin: &Origin) -> ClientFields {
+        ClientFields {
+            has_name: !origin.hello.xclient_name().is_empty(),
             has_port: origin.client.port() != 0,
-        };
-        (name.is_empty() || is_well_formed(name)).then_some(fields)
-    }
-}
-
-fn is_well_formed(name: &str) -> bool {
-    let is_label = |label: &str| {
-        label.starts_with(|first: char| first.is_ascii_alphanumeric())
-            && !label.contains([':', '[', ']'])
-    };
-    match name
-        .strip_prefix('[')
-        .and_then(|rest| rest.strip_suffix(']'))
-    {
-        Some(literal) => literal.parse::<Ipv4Addr>().is_ok(),
-        None => name.split('.').all(is_label),
+        }
     }
 }
 

@@ -216,7 +216,7 @@ fn fields(login: &LoginContext, needs_no_login: bool) -> Vec<String> {
     let (ttl, port) = (origin.ttl.to_string(), origin.client.port().to_string());
     let forwarded = login.forwarded();
     let all = [
-        ("HELO", hello.client.as_bytes()),
+        ("HELO", hello.xclient_name().as_bytes()),
         ("PROTO", spoken.as_bytes()),
         ("LOGIN", user),
         ("TTL", ttl.as_bytes()),

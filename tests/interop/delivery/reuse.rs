@@ -55,6 +55,19 @@ fn reuses(case: Case) {
     tier.backends[0].restart();
     deliver_until_reused(&tier.backends[0]);
 
+    // Dovecot 2.4.5 rejects the first three in XCLIENT.
+    for name in [
+        "mta.example.",
+        "[2001:db8::1]",
+        "mta.example:25",
+        "[IPv6:2001:db8::1]",
+        "_mta-",
+    ] {
+        mta.ask(&format!("LHLO {name}\r\n"), "250 ");
+        mta.ask("MAIL FROM:<>\r\nRCPT TO:<cat>\r\nDATA\r\n", "354");
+        mta.ask("\r\nhello\r\n.\r\n", "250 ");
+    }
+
     // A connection of the test's own cannot expire. Homing sends no RSET, so NOOP must do as well.
     let mut direct = PlainClient::connect((tier.backend_ip(0), PORTS.lmtp));
     direct.ask("LHLO proxy.example\r\n", "250 ");
