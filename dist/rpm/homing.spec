@@ -98,8 +98,9 @@ exit 0
 %postun
 [ -d /run/systemd/system ] && systemctl daemon-reload
 if [ "$1" -ge 1 ] && [ -d /run/systemd/system ]; then
-    if systemctl is-active --quiet homing.service && { homing-upgrade homing.service; [ $? = 1 ]; }; then
-        homing check --can-start > /dev/null && systemctl try-restart homing.service
+    if systemctl is-active --quiet homing.service; then
+        # Never a restart: it ends all sessions, and the new program may not start. The script says what to run.
+        homing-upgrade homing.service || echo "homing: the new program is installed, but has not taken over" >&2
     fi
 fi
 exit 0

@@ -5,7 +5,7 @@ use std::fmt;
 use super::meaning::STANDBY;
 use homing_wire::ring::MemberId;
 
-/// `dist/homing-upgrade` recognizes a refusal by the last five words.
+/// The `homing-upgrade` of 1.2.0, which runs when a site goes back, recognizes a refusal by the last five words.
 const STEPS: &str = "Undo the change, or run each of these at all proxies before the next: `homing proxy drain \
                      --force --wait`, `homing upgrade`, `homing proxy resume`. With Dovecot's login processes stop \
                      all proxies instead (docs/operate/upgrades.md, settings of the whole ring)";

@@ -14,6 +14,7 @@ use super::{RunOptions, http, ring};
 use crate::control::{self, Control, Origin, Read, ReadAgain, Reload, Reloaded, SecretTargets};
 use crate::preflight::{self, Refused};
 use crate::signals::{self, ControlSource};
+use crate::upgrade::take::ReceivedState;
 use crate::upgrade::upgrade_state::RestoredParts;
 use homing_admin::http_io;
 use homing_certificates::certificate_files::are_few;
@@ -109,16 +110,11 @@ pub(super) fn direct(
     let has_relays = origin.before.iter().any(|it| !it.relays.is_empty());
     let serves_dovecot = has_relays || all.any(|(kind, _)| kind.clients() == Clients::Dovecot);
     let lease_end = origin.before.as_ref().map(|before| before.lease());
+    let mail = load_services(&shared, origin.before.as_mut())?;
     let restored = match &mut origin.before {
         Some(before) => &mut before.restored,
         None => &mut RestoredParts::default(),
     };
-    let mail = ServiceBuilder::restoring(&shared, take(&mut restored.mail.services));
-    let mail = mail.map_err(Refused::config)?;
-    // The services have loaded these, and the CRLs of those CAs.
-    if settings.username_alias_file.is_some() || settings.ssl_server_ca_file.is_some() {
-        faults::check_room_for_threads(&settings)?;
-    }
     kept.ring.members = ring::saved_members(&settings, restored.member_names.as_deref());
     kept.ring.votes = restored.ring.votes.take();
     let (lookups, mut driver, certificates) = start_tier(&shared, serves_dovecot, kept.ring, &own)?;
@@ -171,6 +167,29 @@ pub(super) fn direct(
         },
     };
     control::run(control).map_err(Refused::environment)
+}
+
+/// Loads the files of the mail services. In an upgrade the old process gets the error too, and tells the operator.
+fn load_services(
+    shared: &SharedConfig,
+    mut before: Option<&mut ReceivedState>,
+) -> Result<Option<ServiceBuilder>, Refused> {
+    let restored = before
+        .as_mut()
+        .map(|before| take(&mut before.restored.mail.services));
+    let loaded = ServiceBuilder::restoring(shared, restored.unwrap_or_default());
+    let loaded = loaded.map_err(Refused::config).and_then(|services| {
+        let settings = shared.current();
+        // The services have loaded these, and the CRLs of those CAs.
+        if settings.username_alias_file.is_some() || settings.ssl_server_ca_file.is_some() {
+            faults::check_room_for_threads(&settings)?;
+        }
+        Ok(services)
+    });
+    if let (Err(refused), Some(before)) = (&loaded, before) {
+        before.refuse(&refused.sentence);
+    }
+    loaded
 }
 
 /// What there is to say where nobody else is to run.

@@ -192,6 +192,11 @@ impl ReceivedState {
         lease.map_or_else(|| clock::boot() + clock::nanos(FIRST_LEASE), |it| it.until)
     }
 
+    /// See [`OldProcess::refuse`].
+    pub fn refuse(&mut self, why: &str) {
+        self.old.refuse(why);
+    }
+
     /// Says that everything is here, and waits until the old process says that it will never touch it
     /// again.
     ///

@@ -7,6 +7,7 @@ pub mod homing;
 pub mod line;
 pub mod nowhere;
 pub mod peer;
+pub mod upgrade_script;
 
 pub use crate::heartbeat::Heartbeat;
 pub use auth::{EchoAuth, listen};

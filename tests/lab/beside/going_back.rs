@@ -14,7 +14,7 @@ use crate::successor::put;
 /// More than 200 records, so that the last ones are only in the journal, which 1.0.0 does not read.
 const BANS: usize = 205;
 
-fn first_release() -> String {
+pub fn first_release() -> String {
     std::env::var("HOMING_1_0_0").expect("HOMING_1_0_0, as tests/lab/released.sh sets it")
 }
 

@@ -9,6 +9,7 @@ mod ring;
 mod ring_secret;
 mod rolling;
 mod successor;
+mod uptime;
 
 use homing_kit::standalone::line;
 use homing_kit::{e2e, standalone as rig};

@@ -563,25 +563,65 @@ upgrade_released() {
     wait_for "login by the released path of the file" login alice
 }
 
+# hold_sessions [SETTING...]: starts Homing as a mail proxy, and opens sessions there. Its process is $before.
+hold_sessions() {
+    {
+        printf '%s\n' 'director_mail_servers = "127.0.0.11-127.0.0.13"' "$@"
+        printf '[[listener]]\ntype = "imap"\naddress = "127.0.0.1:%s"\n' 143 993
+    } > "$inside/etc/homing/homing.toml"
+    must in_it systemctl start homing
+    wait_for "login at the proxy" login alice
+    before=$(in_it systemctl show -P MainPID homing)
+    nsenter -t "$init_pid" -n python3 "$here/hold.py" "$work/upgraded" > "$work/held" 2>&1 &
+    loads=$!
+    wait_for "sessions" grep -q "logged in" "$work/held"
+}
+
+# The sessions of hold_sessions must work when their first process has ended.
+check_held_sessions() {
+    wait_for "end of the old process" in_it test ! -e "/proc/$before"
+    touch "$work/upgraded"
+    wait "$loads" || fail "the upgrade has ended a session: $(cat "$work/held")"
+    loads=
+}
+
+# The new process has no room below LimitDATA=, which `homing check` cannot see. A restart would leave the proxy down.
+refuse_upgrade() {
+    cp "$package" "$inside/root/homing.deb"
+    must in_it dpkg -i /root/homing.deb > "$work/dpkg" 2>&1
+    configure
+    mkdir "$inside/etc/systemd/system/homing.service.d"
+    printf '[Service]\nLimitDATA=128M\n' > "$inside/etc/systemd/system/homing.service.d/cap.conf"
+    must in_it systemctl daemon-reload
+    echo "sales alice" > "$inside/etc/homing/aliases"
+    hold_sessions 'cores = 1' 'username_alias_file = "/etc/homing/aliases"'
+    sed -i 's/^cores = 1$/cores = 40/' "$inside/etc/homing/homing.toml"
+    must in_it homing check --can-start > "$work/check" 2>&1
+
+    # rpm runs the %postun of the package that it replaces.
+    cp "$here/../../golden/released/1.2.0/rpm-postun" "$inside/root/postun-1.2.0"
+    sed '1,/^%postun$/d' "$here/../../../dist/rpm/homing.spec" > "$inside/root/postun"
+    for command in "dpkg -i /root/homing.deb" "sh /root/postun 1" "sh /root/postun-1.2.0 1"; do
+        must in_it sh -c "$command" > "$work/refusal" 2>&1
+        grep -q "raise LimitDATA=" "$work/refusal" || fail "$command gives no reason: $(cat "$work/refusal")"
+        [ "$(in_it systemctl show -P MainPID homing)" = "$before" ] || fail "$command has restarted the proxy"
+        must login alice
+    done
+
+    sed -i 's/^cores = 40$/cores = 1/' "$inside/etc/homing/homing.toml"
+    must in_it sh -c "$(sed -n 's/.*, and run: //p' "$work/refusal")"
+    check_held_sessions
+}
+
 # Sessions at the proxy of a released package, with and without TLS, go on in the new program.
 upgrade_released_proxy() {
     cp "$HOMING_RELEASED" "$inside/root/released.deb"
     must in_it dpkg -i /root/released.deb > "$work/dpkg" 2>&1
     configure
-    printf '[[listener]]\ntype = "imap"\naddress = "127.0.0.1:%s"\n' 143 993 |
-        sed '1i director_mail_servers = "127.0.0.11-127.0.0.13"' > "$inside/etc/homing/homing.toml"
-    must in_it systemctl start homing
-    wait_for "login at the released proxy" login alice
-    before=$(in_it systemctl show -P MainPID homing)
-    nsenter -t "$init_pid" -n python3 "$here/hold.py" "$work/upgraded" > "$work/held" 2>&1 &
-    loads=$!
-    wait_for "sessions" grep -q "logged in" "$work/held"
+    hold_sessions
     cp "$package" "$inside/root/homing.deb"
     must in_it dpkg -i /root/homing.deb < /dev/null > "$work/dpkg" 2>&1
-    wait_for "end of the released program" in_it test ! -e "/proc/$before"
-    touch "$work/upgraded"
-    wait "$loads" || fail "the upgrade has ended a session: $(cat "$work/held")"
-    loads=
+    check_held_sessions
     wait_logged homing "$(in_it homing --version) starts"
     say "$release: $(tail -n 1 "$work/held")"
 }
@@ -657,6 +697,9 @@ test_release() {
     walk_it
     run_demo
     remove_it
+    halt
+    boot
+    refuse_upgrade
     halt
     if [ -n "${HOMING_RELEASED:-}" ]; then
         boot

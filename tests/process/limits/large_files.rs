@@ -13,7 +13,7 @@ use homing_kit::standalone::line::Line;
 use homing_kit::standalone::{Homing, Site, wait_until};
 
 /// Sets the soft `LimitDATA=` of a running proxy to this many MiB above what it uses.
-fn leave_room(proxy: &Homing, mebibytes: u64) {
+pub fn leave_room(proxy: &Homing, mebibytes: u64) {
     // The threads that start only on demand need their stacks too.
     proxy.wait_said("passes check");
     order(&proxy.site, &["status"]);
@@ -87,8 +87,8 @@ fn an_upgrade_without_room_for_its_threads_is_refused_and_ends_no_session() {
 
         let larger = proxy.site.text().replace("cores = 1", "cores = 20");
         fs::write(proxy.site.config(), larger).unwrap();
-        proxy.upgrade_in_vain();
-        wait_until("the remedy", || proxy.log().contains("raise LimitDATA="));
+        let why = proxy.upgrade_in_vain();
+        assert!(why.contains("raise LimitDATA="), "{why}");
         assert_eq!(session.ask("b NOOP"), "b OK done NOOP");
 
         proxy.site.write();

@@ -1,15 +1,12 @@
 //! Settings that decide on which backend a user is are rolled over a ring, carelessly and by the manual's steps.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, Permissions};
+use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
 
 use homing_kit::imap_backend::Backend;
 use homing_kit::manual::block;
-use homing_kit::standalone::homing::run;
 use homing_kit::standalone::line::Line;
 use homing_kit::standalone::{SOON, Site, wait_until};
 use homing_kit::tier::{Proxy, RING_PORT, Tier};
@@ -153,22 +150,6 @@ fn refusal(tier: &Tier<Backend, impl Proxy>, proxy: usize, words: &[&str]) -> St
     errors
 }
 
-/// Runs `homing-upgrade` beside a systemd that has got this reason from the proxy, and returns its exit status.
-fn status_of_upgrade_script(site: &Site, why: &str) -> i32 {
-    let systemctl =
-        "case $3 in StatusText) printf 'upgrade given up: %s' \"$WHY\" ;; *) echo 1 ;; esac";
-    for (name, text) in [("systemctl", systemctl), ("install", ""), ("sleep", "")] {
-        fs::write(site.path(name), format!("#!/bin/sh\n{text}\n")).unwrap();
-        fs::set_permissions(site.path(name), Permissions::from_mode(0o755)).unwrap();
-    }
-    let mut script = Command::new("sh");
-    script
-        .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/dist/homing-upgrade"))
-        .env("PATH", format!("{}:/usr/bin:/bin", site.path("").display()))
-        .env("WHY", why);
-    run(script).0
-}
-
 fn roll_carelessly(spec: &Spec, value: &str, tier: &mut Tier<Backend, Line>, users: &mut Users) {
     for proxy in 0..3 {
         write(&mut tier.proxies[proxy].site, spec.name, value);
@@ -191,10 +172,8 @@ fn roll_carelessly(spec: &Spec, value: &str, tier: &mut Tier<Backend, Line>, use
                 "{why}"
             );
         }
-        assert_eq!(
-            status_of_upgrade_script(&tier.proxies[proxy].site, &reasons[0]),
-            75
-        );
+        // The `homing-upgrade` of 1.2.0 lets the package restart the proxy without these words.
+        assert!(reasons[0].contains("settings of the whole ring"));
         assert_eq!(users.served_at(tier), [0, 1, 2]);
     }
     assert_eq!(users.sessions.len(), 3 * 3 * USERS, "none has ended");

@@ -2,6 +2,7 @@
 
 pub mod in_ring;
 pub mod lookups;
+pub mod script;
 pub mod sessions;
 pub mod unmovable_sessions;
 pub mod upgrade_state;

@@ -3,13 +3,14 @@
 use std::thread;
 use std::time::Duration;
 
+use super::uptime_guard;
 use crate::operator::connection::client::Client;
 use crate::operator::connection::source::{AdminOptions, Source};
 use crate::operator::display::output;
 use crate::operator::failure::{Code, Failure, Outcome};
 use crate::operator::{Done, connect, tier};
 use homing_api::process::{ProcessStatus, Reload, ShowProcess, Upgrade};
-use homing_os::clock;
+use homing_os::{clock, release};
 
 const LOOK_PAUSE: Duration = Duration::from_millis(50);
 /// A large user map is read in a minute or two, and an upgrade waits 80 s for moves.
@@ -74,6 +75,7 @@ pub(crate) fn upgrade(common: &AdminOptions) -> Done {
         true => Code::Settings,
         false => Code::Temporary,
     };
+    uptime_guard::check(&mut client)?;
     let before = tier::call(&mut client, Upgrade {})?;
     // The connection goes to the new process. An older release answers, but does not know the request.
     let after: Option<ProcessStatus> = poll("upgrade", || match client.call(ShowProcess {})? {
@@ -101,13 +103,26 @@ pub(crate) fn upgrade(common: &AdminOptions) -> Done {
 }
 
 /// The last line of the status, for people at a terminal. Dovecot's director and older Homings get no line.
+///
+/// A proxy of another version is noted on standard error, since a package may have been installed without an upgrade.
 pub(crate) fn tell_release(client: &mut Client) -> Result<(), Failure> {
-    if output::terminal().is_none() {
-        return Ok(());
-    }
     let Ok(Ok(process)) = client.call(ShowProcess {}) else {
         return Ok(());
     };
-    let line = format!("Version: {} ({})", process.version, process.commit);
-    output::print(&format!("{}\n", output::safe(&line)))
+    let version = output::safe(&process.version);
+    if output::terminal().is_some() {
+        output::print(&format!(
+            "Version: {version} ({})\n",
+            output::safe(&process.commit)
+        ))?;
+    }
+    if process.version != release::VERSION {
+        let note = format!(
+            "homing: note: the proxy runs version {version}, but this command is version {}. `homing upgrade` starts \
+             the program that is installed at the proxy",
+            release::VERSION
+        );
+        eprintln!("{}", output::folded(&note, 2, output::terminal()));
+    }
+    Ok(())
 }
