@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -15,12 +16,10 @@ use homing_tls::client_chain::{ClientTrust, Crl};
 use homing_tls::expiry::Expiry;
 use homing_tls::key_exchange::ServerConfigs;
 use homing_tls::pem;
-use homing_tls::trust::read_bytes;
-use homing_wire::text;
+use homing_tls::trust::{TrustFileError, read_opened};
 use homing_wire::tls::TlsPolicy;
 use rustls::ServerConfig;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
+use rustls::pki_types::CertificateDer;
 use rustls::server::NoServerSessionStorage;
 
 use crate::POLICY_IS_VALID;
@@ -34,14 +33,15 @@ const CA_FILE: &str = "ssl_server_ca_file";
 const CRL_FILE: &str = "ssl_server_crl_file";
 /// Longest file. The CRL of a large CA has several megabytes.
 const MAX_FILE: usize = 64 << 20;
-/// Memory for each byte of a file while it is parsed: three copies, and 64 bytes for an entry of 22 in a CRL.
-const MEMORY_PER_BYTE: u64 = 6;
+/// Memory for each byte of a file while it is parsed. First that is the text, its base64 and the DER, and then the DER,
+/// its signed part and the serial numbers.
+const MEMORY_PER_BYTE: u64 = 3;
+/// Memory for each byte of a CA's certificate in DER, whose fields are all decoded.
+const MEMORY_PER_CA_BYTE: u64 = 8;
 /// The first byte of a CRL in DER.
 const SEQUENCE: u8 = 0x30;
 /// A file with more CAs than this is a general bundle, most of which no client uses.
 const MAX_OWN_CAS: usize = 8;
-
-type CrlDer = CertificateRevocationListDer<'static>;
 
 /// What the files held when they were read.
 #[derive(Debug)]
@@ -61,6 +61,8 @@ pub struct CrlStatus {
     pub expires: Option<Wall>,
     /// Warnings about the CRLs that have expired.
     pub warnings: BTreeSet<CertificateWarning>,
+    /// Why the files on disk are not loaded, so that their revocations do not apply. `None`: they are loaded.
+    pub load_error: Option<String>,
 }
 
 impl CrlStatus {
@@ -93,33 +95,53 @@ fn marks(config: &Config) -> Vec<Mark> {
 }
 
 /// The CRLs among the blocks of a file in PEM.
-fn pem_crls(key: &'static str, file: &Path, bytes: &[u8]) -> Result<Vec<CrlDer>, SetupError> {
-    let fault = |what: &str| SetupError::file(key, file, what);
-    let text = text::utf8_secret(bytes.to_vec().into()).map_err(|it| fault(&it.to_string()))?;
-    let crls: Result<Vec<CrlDer>, _> = CrlDer::pem_slice_iter(&text).collect();
-    crls.map_err(|_| fault("a PEM block is truncated or damaged: copy the file again"))
+fn pem_crls(key: &'static str, file: &Path, bytes: Secret) -> Result<Vec<Crl>, SetupError> {
+    let crls = pem::crls(bytes).map_err(|why| SetupError::file(key, file, why.to_string()))?;
+    crls.into_iter()
+        .map(|der| parse_crl(key, file, &der))
+        .collect()
 }
 
-fn usable(key: &'static str, file: &Path, crls: Vec<CrlDer>) -> Result<Vec<Crl>, SetupError> {
+fn parse_crl(key: &'static str, file: &Path, der: &[u8]) -> Result<Crl, SetupError> {
     let what = "a CRL cannot be used: it must be a complete one of version 2, as `openssl ca -gencrl` makes it with crlnumber";
-    let parsed: Option<Vec<Crl>> = crls.iter().map(|der| Crl::parse(der)).collect();
-    parsed.ok_or_else(|| SetupError::file(key, file, what))
+    Crl::parse(der).ok_or_else(|| SetupError::file(key, file, what))
 }
 
+fn check_room(key: &'static str, file: &Path, needed: u64) -> Result<(), SetupError> {
+    memory::check_room(needed)
+        .map_err(|shortage| SetupError::file(key, file, format!("it {shortage}")))
+}
+
+/// Reads no more than fits into memory, also from a file that grows meanwhile.
 fn read_if_it_fits(key: &'static str, file: &Path) -> Result<Secret, SetupError> {
-    let size = file.metadata().map_or(0, |about| about.len());
-    if size <= MAX_FILE as u64 {
-        memory::check_room(size * MEMORY_PER_BYTE)
-            .map_err(|shortage| SetupError::file(key, file, format!("it {shortage}")))?;
+    let fault = |why: TrustFileError| SetupError::file(key, file, why);
+    let opened = File::open(file).map_err(|error| fault(error.into()))?;
+    let about = opened.metadata().map_err(|error| fault(error.into()))?;
+    // A FIFO has no size.
+    let size = if about.is_file() || about.is_dir() {
+        about.len()
+    } else {
+        MAX_FILE as u64
+    };
+    if size > MAX_FILE as u64 {
+        return Err(fault(TrustFileError::TooLong(MAX_FILE)));
     }
-    read_bytes(file, MAX_FILE).map_err(|why| SetupError::file(key, file, why))
+    check_room(key, file, size * MEMORY_PER_BYTE)?;
+    read_opened(&opened, &about, size as usize).map_err(|why| match why {
+        TrustFileError::TooLong(_) if about.is_file() => SetupError::file(
+            key,
+            file,
+            "it is still being written: write a temporary file, and rename that",
+        ),
+        why => fault(why),
+    })
 }
 
 fn read_crl_file(file: &Path) -> Result<Vec<Crl>, SetupError> {
     let bytes = read_if_it_fits(CRL_FILE, file)?;
     let crls = match bytes.first() {
-        Some(&SEQUENCE) => vec![bytes.to_vec().into()],
-        _ => pem_crls(CRL_FILE, file, &bytes)?,
+        Some(&SEQUENCE) => vec![parse_crl(CRL_FILE, file, &bytes)?],
+        _ => pem_crls(CRL_FILE, file, bytes)?,
     };
     if crls.is_empty() {
         return Err(SetupError::file(
@@ -128,7 +150,7 @@ fn read_crl_file(file: &Path) -> Result<Vec<Crl>, SetupError> {
             "it has no CRL in PEM or DER format",
         ));
     }
-    usable(CRL_FILE, file, crls)
+    Ok(crls)
 }
 
 /// The CAs whose expiry is watched: all of a small file, and of a bundle those that have a CRL. Of a CA that has been
@@ -168,19 +190,22 @@ impl ClientAuthorities {
             |what: &dyn std::fmt::Display| SetupError::file(CA_FILE, file, what.to_string());
         let bytes = read_if_it_fits(CA_FILE, file)?;
         let cas = pem::certificates(&bytes).map_err(|why| fault(&why))?;
+        let appended_crls = pem_crls(CA_FILE, file, bytes)?;
         let mut crls = Vec::new();
         let mut crl_files = Vec::new();
         if let Some(file) = config.ssl_server_crl_file.as_deref() {
             crls = read_crl_file(file)?;
             crl_files.resize(crls.len(), file.to_path_buf());
         }
-        crls.extend(usable(CA_FILE, file, pem_crls(CA_FILE, file, &bytes)?)?);
+        crls.extend(appended_crls);
         crl_files.resize(crls.len(), file.to_path_buf());
         if crls.is_empty() && config.ssl_server_require_crl {
             return Err(fault(
                 &"it has no CRL: set ssl_server_crl_file, or ssl_server_require_crl = false",
             ));
         }
+        let ca_bytes: u64 = cas.iter().map(|ca| ca.len() as u64).sum();
+        check_room(CA_FILE, file, ca_bytes * MEMORY_PER_CA_BYTE)?;
         let in_use = authorities_in_use(file, &cas, &crls);
         let trust = ClientTrust::new(&cas, crls, config.ssl_server_require_crl)
             .ok_or_else(|| fault(&"none of its certificates can be used"))?;

@@ -1,4 +1,4 @@
-//! Finds certificates and private keys in a file, as people have it: PEM or DER, in any order, joined by `cat`.
+//! Finds certificates, private keys and CRLs in a file, as people have it: PEM or DER, in any order, joined by `cat`.
 //! Writes them as PEM.
 //!
 //! No error quotes the file, since it may hold a key.
@@ -56,7 +56,9 @@ pub enum FormatError {
 }
 
 /// One part of a file.
-enum Item {
+enum Item<'a> {
+    /// Still in base64, since it may be large.
+    Crl(&'a [u8]),
     Certificate(Secret),
     Key(Secret),
     Unusable(FormatError),
@@ -68,10 +70,10 @@ enum Item {
 /// There is none, or a block is damaged.
 pub fn certificates(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, FormatError> {
     let (mut found, mut error) = (Vec::new(), FormatError::NoCertificate);
-    for item in items(file)? {
+    for item in items(file, &text_of(file)?)? {
         match item {
             Item::Certificate(der) => found.push(CertificateDer::from(der.to_vec())),
-            Item::Key(_) | Item::Unusable(FormatError::Passphrase) => {}
+            Item::Crl(_) | Item::Key(_) | Item::Unusable(FormatError::Passphrase) => {}
             Item::Unusable(why) => error = why,
         }
     }
@@ -87,18 +89,39 @@ pub fn certificates(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, FormatE
 /// There is none without a passphrase, or a block is damaged.
 pub fn private_keys(file: &[u8]) -> Result<Vec<Zeroizing<PrivateKeyDer<'static>>>, FormatError> {
     let (mut found, mut error) = (Vec::new(), FormatError::NoKey);
-    for item in items(file)? {
+    for item in items(file, &text_of(file)?)? {
         match item {
             Item::Key(der) => {
                 let key = PrivateKeyDer::try_from(&der[..]);
                 found.extend(key.map(|it| Zeroizing::new(it.clone_key())));
             }
             Item::Unusable(why @ (FormatError::Passphrase | FormatError::Pfx)) => error = why,
-            Item::Certificate(_) | Item::Unusable(_) => {}
+            Item::Certificate(_) | Item::Crl(_) | Item::Unusable(_) => {}
         }
     }
     if found.is_empty() {
         return Err(error);
+    }
+    Ok(found)
+}
+
+/// The CRLs among the PEM blocks of a file, in DER. Beside the file it allocates less than twice its size.
+///
+/// # Errors
+/// A block is damaged.
+pub fn crls(file: Secret) -> Result<Vec<Vec<u8>>, FormatError> {
+    let text = text::utf8_secret(file)?;
+    let mut found = Vec::new();
+    for item in pem_items(&text)? {
+        if let Item::Crl(body) = item {
+            let mut base64 = body.to_vec();
+            base64.retain(u8::is_ascii_graphic);
+            found.push(
+                BASE64_STANDARD
+                    .decode(base64)
+                    .map_err(|_| FormatError::Damaged)?,
+            );
+        }
     }
     Ok(found)
 }
@@ -126,16 +149,20 @@ pub fn block(label: &str, der: &[u8]) -> String {
     text + &end
 }
 
-fn items(file: &[u8]) -> Result<Vec<Item>, FormatError> {
-    let text = text::utf8_secret(Secret::new(file.to_vec()))?;
-    match find(&text, BEGIN) {
-        Some(_) => pem_items(&text),
+fn text_of(file: &[u8]) -> Result<Secret, FormatError> {
+    Ok(text::utf8_secret(Secret::new(file.to_vec()))?)
+}
+
+/// `text` is the [`text_of`] the file.
+fn items<'a>(file: &[u8], text: &'a [u8]) -> Result<Vec<Item<'a>>, FormatError> {
+    match find(text, BEGIN) {
+        Some(_) => pem_items(text),
         None => Ok(der_items(file)),
     }
 }
 
 /// Blocks are found by their markers, wherever the lines end. A marker behind other text is in a comment.
-fn pem_items(mut text: &[u8]) -> Result<Vec<Item>, FormatError> {
+fn pem_items(mut text: &[u8]) -> Result<Vec<Item<'_>>, FormatError> {
     let mut items = Vec::new();
     loop {
         // `cat` may have put DER between the blocks. No text has these two bytes.
@@ -172,6 +199,7 @@ fn pem_items(mut text: &[u8]) -> Result<Vec<Item>, FormatError> {
                 true => Item::Unusable(FormatError::Passphrase),
                 false => Item::Key(decode(body)?),
             },
+            b"X509 CRL" => Item::Crl(body),
             b"PKCS7" => Item::Unusable(FormatError::Pkcs7("pem")),
             _ if label.ends_with(b"CERTIFICATE REQUEST") => Item::Unusable(FormatError::Request),
             _ => continue,
@@ -199,7 +227,7 @@ fn decode(body: &[u8]) -> Result<Secret, FormatError> {
 }
 
 /// DER has no labels, so the first fields tell what a value is.
-fn der_items(file: &[u8]) -> Vec<Item> {
+fn der_items(file: &[u8]) -> Vec<Item<'static>> {
     // These two may have BER's open lengths.
     match content(file) {
         [INTEGER, 1, 3, ..] => return vec![Item::Unusable(FormatError::Pfx)],

@@ -65,7 +65,10 @@ pub fn read_opened(
     limit: usize,
 ) -> Result<Secret, TrustFileError> {
     let mut bytes = Secret::default();
-    if about.is_file() && about.len() <= limit as u64 {
+    if about.is_file() {
+        if about.len() > limit as u64 {
+            return Err(TrustFileError::TooLong(limit));
+        }
         // The spare byte shows the end of the file without a second read.
         bytes.resize(about.len() as usize + 1, 0);
         let length = match file.read(&mut bytes) {

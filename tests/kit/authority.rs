@@ -63,18 +63,24 @@ impl Authority {
 
     /// A CRL that revokes this serial number, and expires when `year` begins.
     pub fn crl(&self, revoked: u64, year: i32) -> String {
+        self.crl_of([revoked], year)
+    }
+
+    /// As [`Authority::crl`], for any number of certificates.
+    pub fn crl_of(&self, revoked: impl IntoIterator<Item = u64>, year: i32) -> String {
         let past = date_time_ymd(2001, 1, 1);
+        let entry = |serial: u64| rcgen::RevokedCertParams {
+            serial_number: serial.into(),
+            revocation_time: past,
+            reason_code: None,
+            invalidity_date: None,
+        };
         let params = rcgen::CertificateRevocationListParams {
             this_update: past,
             next_update: date_time_ymd(year, 1, 1),
             crl_number: 1.into(),
             issuing_distribution_point: None,
-            revoked_certs: vec![rcgen::RevokedCertParams {
-                serial_number: revoked.into(),
-                revocation_time: past,
-                reason_code: None,
-                invalidity_date: None,
-            }],
+            revoked_certs: revoked.into_iter().map(entry).collect(),
             key_identifier_method: rcgen::KeyIdMethod::Sha256,
         };
         pem::block("X509 CRL", params.signed_by(&self.0).unwrap().der())

@@ -87,6 +87,10 @@ fn certificates(tls: &TlsStatus) -> Vec<WatchedCertificate> {
                 left_out.to_string(),
             )
         }))
+        .chain(crls.load_error.clone().map(|error| {
+            let name = "the new CAs and CRLs are not loaded, so revoked clients may log in";
+            defective(CertificateUse::Trusted, name.to_owned(), error)
+        }))
         .chain(tls.scanner_fault.load().map(|fault| {
             defective(
                 CertificateUse::Internal,

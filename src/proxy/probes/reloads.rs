@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crossbeam::channel::{Receiver, RecvTimeoutError};
+use homing_core::Mono;
 use homing_os::clock;
 use homing_os::files::Mark;
 use homing_os::sandbox::{self, Files, run_unconfined};
@@ -17,14 +18,23 @@ use homing_certificates::client_authorities::{ClientAuthorities, CrlStatus};
 
 /// How often the files are checked for changes.
 const SCAN_INTERVAL: Duration = Duration::from_secs(2);
+/// How often rejected files for clients are read again. More memory or another mode makes them usable unchanged.
+const RETRY_INTERVAL: Duration = Duration::from_secs(20);
+
+/// CAs and CRLs for clients that are on disk, and not in use.
+struct RejectedFiles {
+    marks: Vec<Mark>,
+    error: String,
+    retry_at: Mono,
+}
 
 pub(super) struct Reloads {
     listeners: Arc<Listeners>,
     proxy: Arc<MailProxy>,
     /// The marks of the last files for backends that could not be used. The log has their error once.
     refused_for_backends: Vec<Mark>,
-    /// The marks of the last files for clients that could not be used. The log has their error once.
-    refused_for_clients: Vec<Mark>,
+    /// The log has their error once, and the status for as long as they are rejected.
+    refused_for_clients: Option<RejectedFiles>,
 }
 
 impl Reloads {
@@ -33,7 +43,7 @@ impl Reloads {
             listeners,
             proxy,
             refused_for_backends: Vec::new(),
-            refused_for_clients: Vec::new(),
+            refused_for_clients: None,
         }
     }
 
@@ -89,15 +99,17 @@ impl Reloads {
                 services.client_authorities.clone(),
             )
         });
-        let Some(old) = old else {
+        let Some(marks) = old.and_then(|old| old.changed_marks(&config)) else {
+            self.refused_for_clients = None;
             return;
         };
-        let Some(marks) = old
-            .changed_marks(&config)
-            .filter(|marks| *marks != self.refused_for_clients)
-        else {
+        let rejected = self
+            .refused_for_clients
+            .as_ref()
+            .filter(|files| files.marks == marks);
+        if rejected.is_some_and(|files| clock::mono() < files.retry_at) {
             return;
-        };
+        }
         let own = Arc::clone(&config);
         let read = run_unconfined(move || ClientAuthorities::of(&own));
         match read.map_err(SetupError::NoThread).flatten() {
@@ -110,11 +122,18 @@ impl Reloads {
                     }
                     is_current
                 });
+                self.refused_for_clients = None;
                 tracing::info!("the CAs and CRLs for clients were reloaded");
             }
             Err(error) => {
-                tracing::error!("the CAs and CRLs for clients were not reloaded: {error}");
-                self.refused_for_clients = marks;
+                if rejected.is_none() {
+                    tracing::error!("the CAs and CRLs for clients were not reloaded: {error}");
+                }
+                self.refused_for_clients = Some(RejectedFiles {
+                    marks,
+                    error: error.to_string(),
+                    retry_at: clock::mono() + RETRY_INTERVAL,
+                });
             }
         }
     }
@@ -124,7 +143,13 @@ impl Reloads {
         let authorities = self
             .listeners
             .with_services(|services| services.client_authorities.clone());
-        let status = Arc::new(CrlStatus::of(authorities.as_deref(), clock::wall()));
+        let status = Arc::new(CrlStatus {
+            load_error: self
+                .refused_for_clients
+                .as_ref()
+                .map(|files| files.error.clone()),
+            ..CrlStatus::of(authorities.as_deref(), clock::wall())
+        });
         let before = self.proxy.tls.crls.swap(Arc::clone(&status));
         for warning in status.warnings.difference(&before.warnings) {
             tracing::warn!("{warning}");

@@ -11,6 +11,7 @@
 //! | `names` | compares distinguished names, and applies name constraints |
 //! | `path` | finds the chain from a client's certificate to a trust anchor, and checks it |
 //! | `revocation` | CRLs: whose they are, and which one counts |
+//! | `serials` | the serial numbers that a CRL revokes |
 //! | `signature` | whether a key has signed a certificate or a CRL |
 
 mod certificate;
@@ -18,6 +19,7 @@ mod fields;
 mod names;
 mod path;
 mod revocation;
+mod serials;
 mod signature;
 
 use std::sync::Arc;

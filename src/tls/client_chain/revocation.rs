@@ -1,7 +1,6 @@
 //! Certificate revocation lists: whose they are, which one counts, and what it says.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
 
 use rustls::CertificateError;
 use x509_cert::der::oid::db::rfc5280::ID_CE_ISSUING_DISTRIBUTION_POINT;
@@ -11,6 +10,7 @@ use x509_cert::spki::SubjectPublicKeyInfoOwned;
 
 use super::certificate::Certificate;
 use super::names::CanonicalName;
+use super::serials::Serials;
 use super::signature::Signed;
 use super::{Defect, unix_time};
 use crate::x509::CrlFields;
@@ -28,7 +28,7 @@ pub struct Crl {
     issuer_key_id: Option<Vec<u8>>,
     /// Set if it covers only some certificates of its CA.
     scope: Option<IssuingDistributionPoint>,
-    serials: BTreeSet<Box<[u8]>>,
+    serials: Serials,
     signed: Signed,
     /// The key that has signed it, if that belongs to a CA of the file. This spares handshakes the hash of a long list.
     signer: Option<SubjectPublicKeyInfoOwned>,
@@ -40,9 +40,6 @@ impl Crl {
     pub fn parse(bytes: &[u8]) -> Option<Crl> {
         // webpki knows which kinds need more than a list of serial numbers.
         let entries = webpki::BorrowedCertRevocationList::from_der(bytes).ok()?;
-        let serials = entries
-            .into_iter()
-            .map(|entry| Some(entry.ok()?.serial_number.into()));
         let fields = CrlFields::parse(bytes).ok()?;
         Some(Crl {
             issuer_text: fields.issuer.to_string(),
@@ -54,7 +51,7 @@ impl Crl {
                 .extensions
                 .get(ID_CE_ISSUING_DISTRIBUTION_POINT)
                 .ok()?,
-            serials: serials.collect::<Option<_>>()?,
+            serials: Serials::of(&entries)?,
             signed: Signed::parse(bytes, &fields.algorithm).ok()?,
             signer: None,
         })

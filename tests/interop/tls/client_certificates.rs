@@ -7,6 +7,7 @@ use std::process::Command;
 use homing_kit::authority::Authority;
 
 use crate::interop::tls::policy::{openssl, s_client};
+use crate::process::limits::large_files::leave_room;
 use crate::process::login::auth_server::Server;
 use crate::process::rig::services::{ALL, Service};
 use crate::process::rig::stage::{Ground, http, lone, open_to_all, order};
@@ -249,4 +250,44 @@ fn the_other_protocols_require_a_certificate_too() {
         assert!(answer.contains("TLS"), "{protocol}: {answer}");
         assert_eq!(server.asked.lock().pop(), None);
     }
+}
+
+#[test]
+fn a_large_crl_is_loaded_under_a_cap_and_one_that_is_not_loaded_is_a_risk() {
+    let (authority, server) = (Authority::new(), Server::default());
+    let ground = Ground::new(1, |at, address| Backend::start(address, OFFER, at));
+    let (homing, [.., required], _backends) = start(ground, &authority, &server);
+    let site = &homing.site;
+    let logs_in = |file: &str| openssl(site, required, &format!("-cert {file}")).contains("a OK");
+    let install = || fs::rename(site.path("next"), site.path("ca.pem")).unwrap();
+    let wait_verdict = |status, text: &str| {
+        wait_until(text, || {
+            let (found, verdict) = order(site, &["status", "--check"]);
+            found == status && verdict.contains(text)
+        });
+    };
+    // 6 MB of the shortest entries, which take most memory for their size. The serial number of ann.pem is among them.
+    let large = authority.pem() + &authority.crl_of((3..200_000).rev(), 2100);
+    assert!(logs_in("ann.pem"));
+    wait_verdict(0, "Yes");
+
+    leave_room(&homing, 16);
+    fs::File::create(site.path("next"))
+        .unwrap()
+        .set_len(65 << 20)
+        .unwrap();
+    install();
+    wait_verdict(1, "longer than 67108864 bytes");
+    fs::write(site.path("next"), &large).unwrap();
+    install();
+    wait_verdict(1, "raise LimitDATA=");
+    assert!(
+        logs_in("ann.pem") && !logs_in("revoked.pem"),
+        "the old CRL stays"
+    );
+
+    // The unchanged file is tried again.
+    leave_room(&homing, 27);
+    wait_verdict(0, "Yes");
+    assert!(!logs_in("ann.pem") && logs_in("revoked.pem"));
 }
