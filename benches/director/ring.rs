@@ -56,6 +56,7 @@ impl Three {
         let now = Now {
             mono: Mono(Mono::SECOND),
             wall: Wall(1_795_459_438),
+            date: Wall(1_795_459_438),
         };
         let node = |number| {
             let others = (0..3).map(id);

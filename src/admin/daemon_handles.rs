@@ -1,5 +1,6 @@
 //! The parts of the daemon that the admin thread and HTTP look at.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +26,8 @@ use homing_proxy::MailProxy;
 use homing_settings::mail::serves_only_mail;
 use homing_user_table::UserTable;
 use homing_wire::admin::Host;
+use homing_wire::ring::MemberId;
+use homing_wire::time::Wall;
 
 /// How long the ring thread may take to answer: it works for milliseconds at a time.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
@@ -109,6 +112,7 @@ impl DaemonHandles {
         let now = Now {
             mono: clock::mono(),
             wall: clock::wall(),
+            date: clock::real(),
         };
         let unreachable = |id| {
             let others = checks
@@ -155,5 +159,14 @@ impl DaemonHandles {
                 now.wall,
             ),
         }
+    }
+
+    /// The proxies that the ring does not hear, and since when.
+    pub(crate) fn unreachable_proxies(&self) -> BTreeMap<MemberId, Wall> {
+        let history = self.ring_history.lock();
+        let proxies = history.unreachable().iter();
+        proxies
+            .map(|(&proxy, &since)| (proxy, clock::date_of(since)))
+            .collect()
     }
 }

@@ -2,9 +2,11 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use homing_api::process::{ProcessStatus, ReloadResult};
+use homing_core::Mono;
 use homing_os::{clock, release};
 use homing_settings::ConfiguredBackend;
 use parking_lot::Mutex;
@@ -12,6 +14,7 @@ use parking_lot::Mutex;
 /// The results of reloads and upgrades.
 #[derive(Debug)]
 pub struct ProcessRecord {
+    started: Mono,
     status: Mutex<ProcessStatus>,
     reloaded_backends: ArcSwapOption<Vec<ConfiguredBackend>>,
 }
@@ -29,9 +32,15 @@ impl ProcessRecord {
             ..ProcessStatus::default()
         };
         ProcessRecord {
+            started: clock::mono(),
             status: Mutex::new(status),
             reloaded_backends: ArcSwapOption::empty(),
         }
+    }
+
+    /// For how long the process has run.
+    pub fn uptime(&self) -> Duration {
+        clock::mono().duration_since(self.started)
     }
 
     /// The current status of the process.

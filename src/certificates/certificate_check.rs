@@ -25,7 +25,7 @@ pub enum Depth {
 
 /// The certificates of `pairs`, without their keys. Many are checked on all CPUs.
 pub fn check(pairs: &[Certificate], depth: Depth) -> CertificateSet {
-    let now = clock::wall();
+    let now = clock::real();
     let sources = pairs.iter().enumerate();
     let contents = Mutex::new(
         sources.flat_map(|(source, pair)| read(pair).map(move |content| (source, content))),

@@ -184,7 +184,7 @@ impl Certificates {
         let read = self.parse(&place, old.as_deref(), stamp, content);
         let is_usable = read.is_ok();
         self.round.note(&place, is_usable);
-        let added = self.set.write().update(place, digest, read, clock::wall());
+        let added = self.set.write().update(place, digest, read, clock::real());
         if let Some(added) = added {
             self.contests.add(&added);
         }
@@ -257,9 +257,10 @@ impl Certificates {
             self.rejected.extend(failures);
             self.reject_failed_keys();
         }
-        let now = clock::wall();
+        let now = clock::real();
         let has_news = self.round.has_changes || self.round.has_contests;
-        if !has_news && self.status.valid_until.is_none_or(|end| now < end) {
+        let validity = self.status.validity.as_ref();
+        if !has_news && validity.is_none_or(|period| period.contains(&now)) {
             return;
         }
         let before = self.set.read().fallbacks().first().cloned();
@@ -302,7 +303,7 @@ impl Certificates {
             self.round.note(&place, false);
             let mut set = self.set.write();
             set.remove(&place);
-            set.update(place, 0, Err(error), clock::wall());
+            set.update(place, 0, Err(error), clock::real());
         }
     }
 

@@ -77,8 +77,8 @@ fn set_of(file: &Path, pem: &str) -> CertificateSet {
             file: file.into(),
         };
         let certificate = ChainJudge::trusting(Roots::none).resident(&place, chain);
-        set.update(place, 0, Ok(certificate), clock::wall());
-        set.use_survey(Survey::of(&set, clock::wall()));
+        set.update(place, 0, Ok(certificate), clock::real());
+        set.use_survey(Survey::of(&set, clock::real()));
     }
     set
 }

@@ -28,7 +28,7 @@ impl ResolvesServerCert for Resolver {
             .as_deref()
             .filter(|set| !set.is_empty())
             .unwrap_or(&self.self_signed);
-        set.choose(hello.server_name(), can_sign, clock::wall())?
+        set.choose(hello.server_name(), can_sign, clock::real())?
             .key
             .for_handshake()
     }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use arc_swap::ArcSwap;
 use crossbeam::atomic::AtomicCell;
-use homing_core::Wall;
+use homing_core::Mono;
 use homing_mail::Protocol;
 use homing_wire::identity::BackendService;
 use homing_wire::metrics::Exposition;
@@ -66,7 +66,7 @@ pub struct TlsFault {
     /// Whether TLS fails, or the connection.
     pub kind: FaultKind,
     /// When the first check failed.
-    pub since: Wall,
+    pub since: Mono,
     /// The cause of the last failure, and the remedy.
     pub why: String,
 }

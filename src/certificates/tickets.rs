@@ -143,7 +143,7 @@ impl Transfer for TicketKeys {
 }
 
 fn current_period() -> u64 {
-    clock::wall().0 / PERIOD
+    clock::real().0 / PERIOD
 }
 
 fn accepted_periods(now: u64) -> RangeInclusive<u64> {

@@ -94,7 +94,7 @@ fn print(saved: &Saved, json: bool) {
         return;
     }
     let users = print::counted(saved.user_count(), "user");
-    match saved.age(clock::wall()) {
+    match saved.age(clock::real()) {
         Some(age) => println!("made {age} s ago, {users}"),
         None => println!("made in the future, {users}"),
     }

@@ -129,7 +129,7 @@ impl Context {
                 .record_failure(user, lookup_of(user), client, fault, self.now);
         }
         let mut failures = self.user_table.failures.lock();
-        failures.add(failure, self.wall, self.now);
+        failures.add(failure, homing_os::clock::real(), self.now);
     }
 
     /// A lookup failed.

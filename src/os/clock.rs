@@ -1,4 +1,10 @@
 //! The only place where clocks are read. libc reads them, so that tests can give a process another time.
+//!
+//! | clock | for | when NTP steps the system's clock |
+//! |---|---|---|
+//! | [`mono`], [`boot`] | timeouts, durations, leases and permits | nothing changes |
+//! | [`real`] | dates: certificates, bans, tickets, headers and events | it steps too |
+//! | [`wall`] | users' expiry, and the stamps that order changes in the ring | it follows in eight times the step |
 
 use std::mem::MaybeUninit;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -39,12 +45,19 @@ pub fn real() -> Wall {
     Wall(read(ClockId::CLOCK_REALTIME_COARSE).0)
 }
 
+/// The date of a past moment by the present clock of the system. Its distance from [`real`] is the true duration, also
+/// if that clock was stepped meanwhile.
+pub fn date_of(then: Mono) -> Wall {
+    let now = nanos_of(read(ClockId::CLOCK_REALTIME)).cast_unsigned();
+    Wall(now.saturating_sub(mono().since(then)) / Mono::SECOND)
+}
+
 /// The clock of the system in microseconds since 1970, for the lines of a trace.
 pub fn real_micros() -> u64 {
     nanos_of(read(ClockId::CLOCK_REALTIME)).cast_unsigned() / 1000
 }
 
-/// Wall time in whole seconds, for user time stamps. It never jumps: where the system's clock is put right,
+/// Wall time in whole seconds, for stamps and never for a date. It never jumps: where the system's clock is put right,
 /// it runs an eighth faster or slower until it shows the same. So no user of a live session becomes
 /// old in a moment. The coarse clock is at most one timer tick late, and costs a third.
 pub fn wall() -> Wall {

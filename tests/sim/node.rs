@@ -272,6 +272,7 @@ impl Node {
         Now {
             mono: Mono(self.mono(now)),
             wall: Wall(wall.saturating_add_signed(self.skew) / SECOND),
+            date: Wall(wall.saturating_add_signed(self.skew) / SECOND),
         }
     }
 

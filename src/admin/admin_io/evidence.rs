@@ -27,8 +27,7 @@ const START_TIME: u64 = 30;
 /// Waits for the ring thread, so it is not for the admin thread.
 pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
     let view = daemon.ring_view();
-    let started = daemon.process.status().started;
-    let is_new = clock::real().0.saturating_sub(started) < START_TIME;
+    let is_new = daemon.process.uptime().as_secs() < START_TIME;
     let watched = watched::gather(daemon, view.as_ref(), is_new);
     let mut facts = daemon.login_facts_by(view);
     watched::drop_watched(&mut facts.certificates, &daemon.mail.tls);
@@ -142,7 +141,7 @@ fn check_result(checks: &[&Row], config: &Config) -> CheckResult {
     let mut passing = checks.iter().copied().filter(passes).filter_map(protocol);
     match failing.min_by_key(|row| (!row.fails_after_login, row.since)) {
         Some(row) => CheckResult::Fails {
-            since: row.since.0,
+            since: row.changed.map_or(row.since, clock::date_of).0,
             why: format!(
                 "{}: {}",
                 row.check,

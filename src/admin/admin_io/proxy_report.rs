@@ -24,10 +24,8 @@ pub(super) fn make(daemon: &DaemonHandles) -> ProxyReport {
         backend,
         p99_us: took.p99,
     };
-    let (commands, unreachable) = {
-        let history = daemon.ring_history.lock();
-        (history.last_commands(), history.unreachable().clone())
-    };
+    let commands = daemon.ring_history.lock().last_commands();
+    let unreachable = daemon.unreachable_proxies();
     let report = ProxyReport {
         state: state(daemon),
         traffic: mail.traffic.report(&mail.registry.sessions, clock::mono()),

@@ -58,7 +58,7 @@ impl AdminIo {
     /// Judges the `answers`, and responds to all callers. `None`: the ring has not sent the query.
     pub(super) fn finish_verdict(&mut self, answers: Option<Answers>) {
         let daemon = &self.setup.daemon;
-        let unreachable = daemon.ring_history.lock().unreachable().clone();
+        let unreachable = daemon.unreachable_proxies();
         let previous = daemon.verdict.younger_than(CONTINUITY, self.now);
         let tier = answers.map(|answers| TierEvidence {
             objections: daemon.verdict.objections(),

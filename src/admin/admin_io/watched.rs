@@ -13,6 +13,7 @@ use homing_certificates::watch::{CertificateInUse, Impact, Purpose};
 use homing_core::availability::{CertificateDefect, CertificateWarning};
 use homing_core::ring::RingView;
 use homing_core::snapshot::{BackendView, Snapshot};
+use homing_os::clock;
 use homing_settings::mail::serves_mail;
 use homing_settings::mail_auth::{AuthServerAddress, MailAuth};
 use homing_settings::{Config, ConfiguredBackend};
@@ -25,7 +26,7 @@ pub(super) fn gather(daemon: &DaemonHandles, view: Option<&RingView>, is_new: bo
         certificates: certificates(&daemon.mail.tls),
         aliases: daemon.mail.aliases().map(|(digest, since)| AliasesInForce {
             digest,
-            age: homing_os::clock::mono().duration_since(since).as_secs(),
+            age: clock::mono().duration_since(since).as_secs(),
         }),
         ..Watched::default()
     };
@@ -268,7 +269,7 @@ fn tls_failure(fault: &TlsFault) -> TlsCheckFailure {
             }
             _ => None,
         },
-        since: fault.since.0,
+        since: clock::date_of(fault.since).0,
         why: format!("{}: {}", fault.service.name(), fault.why),
     }
 }

@@ -128,7 +128,7 @@ pub(super) async fn drains(call: Call) -> Answer {
     let rows = proxy.rows::<DrainRow>(&Command::DrainList).await?;
     let (rows, next) = wanted.part(rows, |row| Some(row.backend.released_form()));
     let backends = proxy.hosts().await?;
-    let drain = |row: &DrainRow| Drain::of(row.backend, &rows, &backends, clock::wall().0);
+    let drain = |row: &DrainRow| Drain::of(row.backend, &rows, &backends, clock::real().0);
     let items = rows.iter().map(drain).collect();
     json(&doc::Drains { items, next })
 }
@@ -137,7 +137,7 @@ pub(super) async fn drain(call: Call) -> Answer {
     let backend = call.args.backend()?;
     let mut proxy = call.proxy().await?;
     let rows = proxy.rows::<DrainRow>(&Command::DrainList).await?;
-    let drain = Drain::of(backend, &rows, &proxy.hosts().await?, clock::wall().0);
+    let drain = Drain::of(backend, &rows, &proxy.hosts().await?, clock::real().0);
     if drain.state.is_none() {
         let what = format!("{} is not being drained", drain.address);
         return Err(Problem::not_found(what));

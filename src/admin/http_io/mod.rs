@@ -128,7 +128,7 @@ impl HttpThread {
             admin: AdminLink::new(admin, Arc::clone(&daemon)),
             daemon,
             credentials,
-            started: clock::wall(),
+            started: clock::real(),
             history: Mutex::default(),
             rates: Mutex::default(),
             conns: accept::Conns::new(),

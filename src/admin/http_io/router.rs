@@ -110,7 +110,7 @@ async fn read_call(
             body: body(route, request.into_body()).await?.into(),
             snapshot: app.daemon.user_table.snapshot(),
             names: app.daemon.mail.registry.names(),
-            now: clock::wall(),
+            now: clock::real(),
         },
     })
 }

@@ -40,13 +40,13 @@ pub(super) async fn run(app: Arc<App>) {
                 mail.failed_logins(),
                 bands,
             );
-            app.history.lock().add(clock::wall(), totals);
+            app.history.lock().add(clock::real(), clock::mono(), totals);
         }
         let now = app.daemon.user_table.snapshot();
         if now.generation != before.generation {
             for (level, text) in changes(&before, &now, &app.daemon.health.marks()) {
                 app.daemon.ring_history.lock().add(
-                    clock::wall(),
+                    clock::real(),
                     clock::mono(),
                     level,
                     "backend",

@@ -33,7 +33,7 @@ fn completed(last: &mut BTreeMap<usize, Stats>, counted: Counted) -> Counted {
 pub(super) async fn logins(app: &Arc<App>) -> Result<Logins, Problem> {
     let daemon = Arc::clone(&app.daemon);
     let facts = blocking(move || daemon.login_facts()).await?;
-    Ok(Logins::of(&facts, clock::wall()))
+    Ok(Logins::of(&facts, clock::real()))
 }
 
 /// The text of all metrics. It walks neither the sessions nor the user table.

@@ -155,7 +155,7 @@ impl Events {
 
     /// The last event of a kind, if it has not ended.
     fn take_last(&mut self, now: Wall, is_it: impl Fn(&Event) -> bool) -> Option<Event> {
-        let goes_on = |it: &Event| is_it(it) && now.0.saturating_sub(it.until) <= REPEATS_WITHIN;
+        let goes_on = |it: &Event| is_it(it) && now.0.abs_diff(it.until) <= REPEATS_WITHIN;
         let at = self.kept.iter().rposition(goes_on)?;
         self.kept.remove(at)
     }

@@ -7,8 +7,8 @@ use hdrhistogram::Histogram;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use homing_core::Wall;
 use homing_core::stats::{LoginTimes, Stats};
+use homing_core::{Mono, Wall};
 
 /// Seconds from one sample to the next.
 pub const STEP: u64 = 2;
@@ -89,22 +89,23 @@ pub struct Sample {
 #[derive(Debug, Default)]
 pub struct History {
     samples: VecDeque<Sample>,
-    last: Option<(Wall, Totals)>,
+    last: Option<(Mono, Totals)>,
 }
 
 impl History {
     /// Takes a sample from the current counters.
-    pub fn add(&mut self, now: Wall, totals: Totals) {
+    pub fn add(&mut self, date: Wall, now: Mono, totals: Totals) {
         if let Some((then, before)) = &self.last {
-            // A clock that was set back makes a step of one second.
-            let seconds = now.0.saturating_sub(then.0).max(1) as f64;
+            let seconds = now.duration_since(*then).as_secs_f64().round().max(1.0);
             let rate = |now: u64, before: u64| now.saturating_sub(before) as f64 / seconds;
             let bands = totals.bands.iter().zip(before.bands);
+            // The clock may have been set back.
+            self.samples.retain(|sample| sample.at <= date.0);
             if self.samples.len() == SAMPLES_MAX {
                 self.samples.pop_front();
             }
             self.samples.push_back(Sample {
-                at: now.0,
+                at: date.0,
                 logins: rate(totals.answered, before.answered),
                 failures: rate(totals.failed, before.failed),
                 bands: bands.map(|(now, then)| now.saturating_sub(then)).collect(),
@@ -113,8 +114,11 @@ impl History {
         self.last = Some((now, totals));
     }
 
-    /// The samples that ended after `at`, the oldest first.
+    /// The samples that ended after `at`, the oldest first. If the clock was set back since `at`, the last sample.
     pub fn after(&self, at: u64) -> Vec<Sample> {
+        if let Some(last) = self.samples.back().filter(|last| last.at < at) {
+            return vec![last.clone()];
+        }
         let after = self.samples.iter().filter(|sample| sample.at > at);
         after.cloned().collect()
     }
@@ -153,20 +157,22 @@ mod tests {
     #[test]
     fn samples_are_differences() {
         let mut history = History::default();
-        history.add(Wall(10), totals(100));
+        history.add(Wall(10), Mono(10 * Mono::SECOND), totals(100));
         assert!(history.after(0).is_empty());
-        history.add(Wall(12), totals(150));
-        history.add(Wall(12), totals(150));
+        history.add(Wall(12), Mono(12 * Mono::SECOND), totals(150));
+        history.add(Wall(12), Mono(12 * Mono::SECOND), totals(150));
         let samples = history.after(0);
         assert_eq!(
             (samples[0].at, samples[0].logins, samples[0].bands[0]),
             (12, 25.0, 50)
         );
         assert_eq!((samples[1].logins, samples[1].bands[0]), (0.0, 0));
-        history.add(Wall(5), totals(0));
-        assert_eq!(history.after(0)[2].logins, 0.0);
+        // A step of the clock changes no rate.
+        history.add(Wall(5), Mono(14 * Mono::SECOND), totals(170));
+        assert_eq!(history.after(12), history.after(0));
+        assert_eq!(history.after(0)[0].logins, 10.0);
         for at in 0..1000 {
-            history.add(Wall(100 + at), totals(at));
+            history.add(Wall(100 + at), Mono((100 + at) * Mono::SECOND), totals(at));
         }
         assert_eq!(history.after(0).len(), SAMPLES_MAX);
         assert_eq!(history.after(1098).len(), 1);

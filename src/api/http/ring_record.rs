@@ -71,7 +71,7 @@ pub struct RingRecord {
     /// The command lines that have their event, the most recently active last.
     invocations: VecDeque<Invocation>,
     last_commands: LastCommands,
-    unreachable: BTreeMap<MemberId, Wall>,
+    unreachable: BTreeMap<MemberId, Mono>,
     limits: BTreeMap<&'static str, LogLimit>,
 }
 
@@ -154,15 +154,15 @@ impl RingRecord {
     }
 
     /// Notes which proxies are not heard now. Call it every second.
-    pub fn note_unreachable(&mut self, missing: &BTreeSet<MemberId>, wall: Wall) {
+    pub fn note_unreachable(&mut self, missing: &BTreeSet<MemberId>, now: Mono) {
         self.unreachable.retain(|proxy, _| missing.contains(proxy));
         for &proxy in missing {
-            self.unreachable.entry(proxy).or_insert(wall);
+            self.unreachable.entry(proxy).or_insert(now);
         }
     }
 
     /// The proxies that are not heard, and since when.
-    pub fn unreachable(&self) -> &BTreeMap<MemberId, Wall> {
+    pub fn unreachable(&self) -> &BTreeMap<MemberId, Mono> {
         &self.unreachable
     }
 

@@ -1,6 +1,7 @@
 //! What operators see of the certificates for mail clients. It is made from their survey, and its size is bounded.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -43,8 +44,9 @@ pub struct CertificateStatus {
     pub(crate) count: usize,
     /// All warnings, also those beyond [`MAX_WARNINGS`].
     pub(crate) warning_count: usize,
-    /// The next date of any certificate, or the end of the survey: this status is outdated then.
-    pub(crate) valid_until: Option<Wall>,
+    /// From the making of this status to the next date of any certificate, or the end of the survey. A clock that is set
+    /// back leaves this period too.
+    pub(crate) validity: Option<Range<Wall>>,
 }
 
 #[derive(Debug)]
@@ -162,7 +164,7 @@ impl CertificateSet {
             left_out: None,
             count,
             warning_count,
-            valid_until: dates.filter(|&date| date > now).min(),
+            validity: dates.filter(|&date| date > now).min().map(|end| now..end),
         }
     }
 

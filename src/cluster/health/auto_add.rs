@@ -15,7 +15,6 @@ use homing_core::locators::{LocatorState, Locators};
 use homing_core::ring::{Level, Request, RingView, TierCommand};
 use homing_core::snapshot::Snapshot;
 use homing_dial::backend::UpstreamError;
-use homing_os::clock;
 use homing_os::driver::{Driver, Event};
 use homing_settings::ConfiguredBackend;
 use homing_wire::identity::BackendId;
@@ -153,11 +152,8 @@ impl Worker {
             let text = format!(
                 "backend {id} is new in the setting backends and passes its checks: adding it"
             );
-            self.carry_out(Step::Say(Level::Info, text), clock::wall());
-            self.carry_out(
-                Step::Ask(Request::Command(addition(backend))),
-                clock::wall(),
-            );
+            self.carry_out(Step::Say(Level::Info, text));
+            self.carry_out(Step::Ask(Request::Command(addition(backend))));
         } else if self.auto_add.probing.len() < PROBES_MAX
             && let Some(probe) = candidate.begin_probe(self.now)
         {

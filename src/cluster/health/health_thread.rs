@@ -375,7 +375,7 @@ impl Worker {
             .health
             .look(view, || next_random(&mut self.seed), now, wall);
         for step in self.returns.delay(steps, &self.health, &self.setup, now) {
-            self.carry_out(step, wall);
+            self.carry_out(step);
         }
         let unfenced = self.health.unfenced_backends(now);
         self.unfenced_users
@@ -585,7 +585,7 @@ impl Worker {
     }
 
     fn passed(&mut self, probe: Probe) {
-        self.health.probed(probe, Ok(()), self.now, clock::wall());
+        self.health.probed(probe, Ok(()), self.now, clock::real());
     }
 
     fn end_probe(&mut self, token: u32) {
@@ -621,7 +621,7 @@ impl Worker {
             .backend_dns
             .connection_failed(probe.backend);
         self.health
-            .probed(probe, Err(failure), self.now, clock::wall());
+            .probed(probe, Err(failure), self.now, clock::real());
     }
 
     /// A number for a new socket.

@@ -4,14 +4,15 @@ use super::Worker;
 use crate::messages::ring;
 use homing_core::health::Step;
 use homing_core::ring::{Level, Request, Ticket, TierCommand};
-use homing_core::{Wall, say};
+use homing_core::say;
+use homing_os::clock;
 use homing_wire::words::first_few;
 
 impl Worker {
     /// Carries out a step. Waits for nothing: results arrive as messages, or show in the list of backends.
-    pub(super) fn carry_out(&mut self, step: Step, wall: Wall) {
+    pub(super) fn carry_out(&mut self, step: Step) {
         match step {
-            Step::Say(level, text) => self.log_decision(level, &text, wall),
+            Step::Say(level, text) => self.log_decision(level, &text),
             Step::Ask(request) => {
                 tracing::info!("health orders {}", in_words(&request));
                 self.ask_ring(request);
@@ -22,7 +23,7 @@ impl Worker {
         }
     }
 
-    fn log_decision(&mut self, level: Level, text: &str, wall: Wall) {
+    fn log_decision(&mut self, level: Level, text: &str) {
         // What concerns all backends is not lost among what is said of each.
         let (limit, cause) = match level {
             Level::Error => (&mut self.log_of_all, "outage"),
@@ -31,7 +32,7 @@ impl Worker {
         self.setup
             .ring_history
             .lock()
-            .say(level, cause, text, wall, self.now);
+            .say(level, cause, text, clock::real(), self.now);
         if let Some(more) = limit.allow(self.now) {
             say!(level, text, more);
         }

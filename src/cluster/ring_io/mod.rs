@@ -519,7 +519,7 @@ impl<M: Machine> RingIo<M> {
             }
             Output::Secure(id) => self.secure(id),
             Output::Kick(kick) => {
-                self.ring_history.lock().kicked(&kick, self.now.wall);
+                self.ring_history.lock().kicked(&kick, self.now.date);
                 self.answers.extend(self.commands.kick(kick));
             }
             Output::AbortKick(key) => self.commands.abort_kick(key),
@@ -553,7 +553,7 @@ impl<M: Machine> RingIo<M> {
                 }
                 self.ring_history
                     .lock()
-                    .happened(&event, self.now.wall, self.now.mono);
+                    .happened(&event, self.now.date, self.now.mono);
                 // A proxy that serves alone has said that, and is in no ring that could be synced.
                 if !matches!(event, RingEvent::Synced(_)) || !self.machine.ring().split().is_alone()
                 {
@@ -631,6 +631,7 @@ fn now() -> Now {
     Now {
         mono: clock::mono(),
         wall: clock::wall(),
+        date: clock::real(),
     }
 }
 

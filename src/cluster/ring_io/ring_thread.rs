@@ -302,7 +302,7 @@ fn serve(mut ring: RingIo<Driver>) {
             let missing = ring.machine.ring().view().missing(&[], now.mono);
             ring.ring_history
                 .lock()
-                .note_unreachable(&missing, now.wall);
+                .note_unreachable(&missing, now.mono);
         }
         ring.turn(IDLE).map(|_| !ring.left)
     });
@@ -432,7 +432,7 @@ impl<M: Machine> RingIo<M> {
         let now = self.now;
         self.ring_history
             .lock()
-            .own_command(entry.clone(), me, now.wall);
+            .own_command(entry.clone(), me, now.date);
         self.handle(Input::Audit(entry));
     }
 

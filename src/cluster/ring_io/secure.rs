@@ -86,7 +86,7 @@ impl<M: Machine> RingIo<M> {
         }
         self.next_look = self.now.mono.after(LOOK_EVERY);
         let certificates = self.machine.certificates();
-        if let Some(warning) = certificates.and_then(|it| it.ends_soon(self.now.wall)) {
+        if let Some(warning) = certificates.and_then(|it| it.ends_soon(self.now.date)) {
             tracing::warn!("{warning}");
         }
     }

@@ -266,8 +266,7 @@ impl Writer {
             return tracing::debug!("state: not written, no ring was found yet");
         }
         let begun = clock::mono();
-        let wall = clock::wall();
-        let head = self.setup.head.at(wall);
+        let head = self.setup.head.at(clock::wall());
         let store = &self.setup.store;
         let written = write(store, &head, &self.user_table, &self.health.marks());
         let had_failed = self
@@ -277,7 +276,7 @@ impl Writer {
             Ok(users) => {
                 let took = clock::mono().since(begun) / 1_000_000;
                 self.counts.written.fetch_add(1, Ordering::Relaxed);
-                self.counts.last.store(wall.0, Ordering::Relaxed);
+                self.counts.last.store(clock::real().0, Ordering::Relaxed);
                 if had_failed {
                     tracing::info!(
                         "state: written again, {users} in {took} ms",
@@ -292,7 +291,7 @@ impl Writer {
                 if last {
                     let since = match self.counts.last.load(Ordering::Relaxed) {
                         0 => "since the start".to_owned(),
-                        last => format!("in the last {} s", wall.0.saturating_sub(last)),
+                        last => format!("in the last {} s", clock::real().0.saturating_sub(last)),
                     };
                     tracing::error!(
                         "state: {store} cannot be written at the end: {error}. Changes made {since} are \

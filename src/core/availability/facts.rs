@@ -90,7 +90,7 @@ impl Ring {
             proxies: u32::try_from(view.proxies.len()).unwrap_or(u32::MAX),
             missing: missing.iter().map(MemberId::to_string).collect(),
             absent: absent.map(MemberId::to_string).collect(),
-            has_expired_certificate: view.certificate_expires.is_some_and(|it| it < now.wall),
+            has_expired_certificate: view.certificate_expires.is_some_and(|it| it < now.date),
             tunnel: view.tunnel.as_ref().map(MemberId::to_string),
             fencing: view
                 .fencing
@@ -130,6 +130,7 @@ mod tests {
     const NOW: Now = Now {
         mono: Mono(1_000_000_000_000),
         wall: Wall(1_800_000_000),
+        date: Wall(1_800_000_000),
     };
 
     /// Backends 10.0.0.1 to 10.0.0.4, the last with tag `eu`. The third is down.

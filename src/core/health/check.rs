@@ -71,6 +71,8 @@ pub struct Watch {
     pub state: State,
     /// When the state last changed; the beginning for [`State::Unknown`].
     pub since: Wall,
+    /// The moment of `since`, for durations.
+    pub changed: Mono,
     /// Results in a row that speak against `state`.
     pub against: u32,
     /// Why the last probe failed; `None`: it did not, or there was none.
@@ -112,6 +114,7 @@ impl Watch {
         Watch {
             state: State::Unknown,
             since: wall,
+            changed: now,
             against: 0,
             error: None,
             failing: None,
@@ -278,6 +281,7 @@ impl Watch {
         }
         self.state = new;
         self.since = wall;
+        self.changed = now;
         self.against = 0;
         true
     }

@@ -21,6 +21,8 @@ pub struct Row {
     pub state: State,
     /// Since when the check has had this state.
     pub since: Wall,
+    /// The moment of `since`, for durations. `None`: the row has no check.
+    pub changed: Option<Mono>,
     /// Why the last probe failed.
     pub error: Option<String>,
     /// How long probes take; `None`: there was none.
@@ -70,6 +72,7 @@ impl Health {
                 check: check.to_owned(),
                 state: watch.map_or(State::Unknown, |watch| watch.state),
                 since: watch.map_or(backend.changed, |watch| watch.since),
+                changed: watch.map(|watch| watch.changed),
                 error: watch.and_then(|watch| watch.error.clone()),
                 took: watch.and_then(|watch| watch.times.took()),
                 is_failing: watch.is_some_and(|watch| watch.in_trouble().is_some()),

@@ -136,7 +136,7 @@ impl Ring {
         let mesh = &self.tier.mesh;
         let proxy = member.id;
         let failed_ago = member.last_failed().map(|at| now.mono.duration_since(at));
-        let last_failed = failed_ago.map_or(0, |ago| now.wall.0.saturating_sub(ago.as_secs()));
+        let last_failed = failed_ago.map_or(0, |ago| now.date.0.saturating_sub(ago.as_secs()));
         if proxy == mesh.me() {
             return vec![DirectorRow::Ourselves {
                 proxy,

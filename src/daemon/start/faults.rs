@@ -103,15 +103,15 @@ fn certificates(settings: &Config, warnings: &mut Vec<String>) -> Vec<Fault> {
         return Vec::new();
     }
     let set = certificate_check::check(&settings.server_certificates(), Depth::Keys);
-    warnings.extend(set.warnings(clock::wall()).iter().map(ToString::to_string));
-    warnings.extend(set.hidden(clock::wall()).map(|hidden| hidden.to_string()));
+    warnings.extend(set.warnings(clock::real()).iter().map(ToString::to_string));
+    warnings.extend(set.hidden(clock::real()).map(|hidden| hidden.to_string()));
     certificate_faults(settings, &set)
 }
 
 /// The certificates for mail clients that expire within 14 days, of those that this process can read.
 pub fn expiring_certificates(settings: &Config) -> Vec<CertificateInUse> {
     let set = certificate_check::check(&settings.server_certificates(), Depth::Certificates);
-    let now = clock::wall();
+    let now = clock::real();
     set.expiring(now, Wall(now.0 + 14 * 24 * 3600))
 }
 
@@ -158,7 +158,7 @@ pub(super) fn load_certificates(
         )));
     }
     if is_current {
-        loader.certificates.settle(clock::wall());
+        loader.certificates.settle(clock::real());
         check(&loader.certificates.set().read())?;
     }
     loader.certificates.conclude();

@@ -55,6 +55,7 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
     let now = Now {
         mono: clock::mono(),
         wall: clock::wall(),
+        date: clock::real(),
     };
     let mut proxy = proxy(settings)?;
     if settings.backend_auto_add {

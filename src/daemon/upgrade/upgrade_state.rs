@@ -51,7 +51,7 @@ impl Transfer for Parts<'_> {
         writer.save(self.ring);
         writer.save(&RecordsToTransfer {
             snapshot: &self.user_table.snapshot(),
-            now: clock::wall(),
+            now: clock::real(),
         });
     }
 

@@ -246,7 +246,7 @@ pub fn check_auth(settings: &Config) -> Result<Vec<String>, SetupError> {
         return Ok(warnings);
     }
     BackendLink::of(settings)?;
-    let crls = CrlStatus::of(ClientAuthorities::of(settings)?.as_deref(), clock::wall());
+    let crls = CrlStatus::of(ClientAuthorities::of(settings)?.as_deref(), clock::real());
     PasswordCheck::of(settings)?;
     if serves_doveadm(settings) {
         doveadm_passwords(settings)?;

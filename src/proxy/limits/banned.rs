@@ -54,7 +54,7 @@ impl Banned {
 
     /// Whether this client is refused. Another proxy may have banned a network that this one trusts.
     pub(crate) fn has(&self, client: IpAddr) -> bool {
-        self.bans.load().1.has(client, clock::wall)
+        self.bans.load().1.has(client, clock::real)
             && !self.is_trusted(client.to_canonical().into())
     }
 }

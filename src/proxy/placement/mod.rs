@@ -345,7 +345,7 @@ impl Placement {
     /// A login has failed.
     pub fn failed(&self, failure: Failure, now: Mono) {
         let mut failures = self.user_table.failures.lock();
-        failures.add(failure, clock::wall(), now);
+        failures.add(failure, clock::real(), now);
     }
 
     /// The age at which a session refreshes its user, in nanoseconds. The sweep comes up to an eighth of the expiry later,

@@ -148,7 +148,7 @@ impl Reloads {
                 .refused_for_clients
                 .as_ref()
                 .map(|files| files.error.clone()),
-            ..CrlStatus::of(authorities.as_deref(), clock::wall())
+            ..CrlStatus::of(authorities.as_deref(), clock::real())
         });
         let before = self.proxy.tls.crls.swap(Arc::clone(&status));
         for warning in status.warnings.difference(&before.warnings) {

@@ -217,7 +217,7 @@ impl LiveSession {
         since: Mono,
     ) -> LiveSession {
         let age = clock::mono().since(since) / Mono::SECOND;
-        let began = clock::wall().0.saturating_sub(age);
+        let began = clock::real().0.saturating_sub(age);
         LiveSession {
             name_hash: AtomicU32::new(about.hash.0),
             about,

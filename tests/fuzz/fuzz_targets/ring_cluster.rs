@@ -100,6 +100,7 @@ impl World {
         Now {
             mono: Mono(self.mono),
             wall: Wall(START + self.mono / Mono::SECOND),
+            date: Wall(START + self.mono / Mono::SECOND),
         }
     }
 

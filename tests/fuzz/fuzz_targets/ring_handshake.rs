@@ -40,6 +40,7 @@ fuzz_target!(|data: &[u8]| {
     let now = Now {
         mono: Mono(1),
         wall: Wall(START),
+        date: Wall(START),
     };
     let mut script = Script(data);
     let tls = match script.below(4) {
@@ -74,6 +75,7 @@ impl World<'_> {
         Now {
             mono: Mono(self.mono),
             wall: Wall(self.wall),
+            date: Wall(self.wall),
         }
     }
 

@@ -1,6 +1,7 @@
 //! The process itself: its start, configuration, state, log, threads and sandbox.
 
 pub mod check;
+pub mod clocks;
 pub mod environment;
 pub mod log_format;
 pub mod sandbox;

@@ -12,20 +12,19 @@ use homing_core::{Wall, bans};
 use homing_os::clock;
 use homing_settings::BruteForce;
 use homing_wire::admin::{BanRow, Network};
+use homing_wire::time::Mono;
 use homing_wire::upgrade_state::Attack;
 
 impl Handle<ListAttacks> for Handlers<'_> {
     fn handle(&self, request: ListAttacks) -> Handled<Attacks> {
         let daemon = self.daemon;
         let is_slowed = daemon.user_table.config().load().brute_force == BruteForce::Slow;
-        let wall = clock::wall().0;
-        let now = Duration::from_nanos(clock::mono().0);
-        let wall_time = |mono: Duration| wall.saturating_sub(now.saturating_sub(mono).as_secs());
+        let date = |time: Duration| clock::date_of(Mono(0) + time).0;
         let attack_row = |attack: Attack| AttackRow {
             user: lossy(&attack.account),
-            since: wall_time(attack.since),
+            since: date(attack.since),
             guesses: attack.guesses,
-            last: wall_time(attack.last),
+            last: date(attack.last),
             client: attack.client,
             is_slowed,
         };
@@ -49,7 +48,7 @@ impl Handle<ListAttacks> for Handlers<'_> {
 impl Handle<ListBans> for Handlers<'_> {
     fn handle(&self, request: ListBans) -> Handled<Bans> {
         let snapshot = self.daemon.user_table.snapshot();
-        let now = clock::wall();
+        let now = clock::real();
         let all = bans::list(&snapshot.records, now).into_iter();
         let rows = all.map(|(network, ban)| BanRow {
             network: Network(network),
@@ -74,7 +73,7 @@ impl Handle<AddBan> for Handlers<'_> {
             )));
         }
         let records = &self.daemon.user_table.snapshot().records;
-        let expires = Wall(clock::wall().0 + u64::from(ban.seconds));
+        let expires = Wall(clock::real().0 + u64::from(ban.seconds));
         let change = bans::change(
             records,
             network,
@@ -89,7 +88,7 @@ impl Handle<EndBan> for Handlers<'_> {
     fn handle(&self, ban: EndBan) -> Handled<Completed> {
         let network = ban.network.0;
         let records = &self.daemon.user_table.snapshot().records;
-        if !bans::is_banned(records, network, clock::wall()) {
+        if !bans::is_banned(records, network, clock::real()) {
             return Err(ApiError::NotFound(format!("{network} is not banned")));
         }
         // An expired ban replaces the present one.

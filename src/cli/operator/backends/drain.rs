@@ -186,7 +186,7 @@ fn show(
     unconfirmed_proxies: Option<&[String]>,
 ) -> Result<(), Failure> {
     let all: Vec<BackendId> = drains.iter().map(|drain| drain.backend).collect();
-    let row = |backend: &BackendId| Drain::of(*backend, drains, backends, clock::wall().0);
+    let row = |backend: &BackendId| Drain::of(*backend, drains, backends, clock::real().0);
     let rows: Vec<_> = targets.unwrap_or(&all).iter().map(row).collect();
     let shown = |drain| Shown {
         drain,

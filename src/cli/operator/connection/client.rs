@@ -263,7 +263,7 @@ impl Client {
                 true => exact_duration(seconds),
                 false => format!(
                     "until {}",
-                    output::time(clock::wall().0 + u64::from(seconds))
+                    output::time(clock::real().0 + u64::from(seconds))
                 ),
             };
             eprintln!(

@@ -54,7 +54,7 @@ impl BackendRow {
         sorted.sort_by(|one, other| one.name.cmp(&other.name).then(ip_order(one.id, other.id)));
         let row = |backend: &Host| {
             let summary = tier.backend(backend.id);
-            let drain = Some(Drain::of(backend.id, &drains, backends, clock::wall().0))
+            let drain = Some(Drain::of(backend.id, &drains, backends, clock::real().0))
                 .filter(|drain| drain.state.is_some());
             BackendRow {
                 id: backend.id,

@@ -189,7 +189,7 @@ pub(super) fn summarize(client: &mut Client, request: &ShowUser) -> Result<UserS
         &request.explain.user,
         places,
         found.report?,
-        clock::wall(),
+        clock::real(),
     ))
 }
 

@@ -66,6 +66,7 @@ impl Default for IdleRing {
         let limits = limits(&homing_settings::Config::default());
         let now = Now {
             wall: clock::wall(),
+            date: clock::real(),
             mono: clock::mono(),
         };
         IdleRing(Ring::new(builder, me, [], limits, now).unwrap())

@@ -6,13 +6,15 @@ use crate::{Mono, Wall};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnId(pub u64);
 
-/// The two clocks, read once for each input.
+/// The clocks, read once for each input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Now {
     /// The monotonic clock, for timeouts.
     pub mono: Mono,
     /// The wall clock, for the time stamps of users.
     pub wall: Wall,
+    /// The system's clock, for bans, certificates and events. Unlike `wall` it follows a correction at once.
+    pub date: Wall,
 }
 
 /// How long this proxy may relay and log users in.

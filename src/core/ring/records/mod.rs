@@ -60,7 +60,11 @@ impl RecordKeeper {
         change: &RecordChange,
         tier: &mut TierState,
     ) -> Result<(), RecordError> {
-        let line = tier.records().line_of(change, tier.now().wall)?;
+        let mut line = tier.records().line_of(change, tier.now().wall)?;
+        // The other kinds compare this time with stamps.
+        if let (RecordKind::Ban, Some((since, _))) = (change.kind, &mut line.value) {
+            *since = tier.now().date.0;
+        }
         self.take(&line, None, tier);
         Ok(())
     }
@@ -91,9 +95,9 @@ impl RecordKeeper {
     pub fn forget_expired_bans(&self, tier: &mut TierState) {
         let now = tier.now();
         if tier.mesh.timers_mut().take_due(Timer::Bans, now.mono)
-            && tier.records().has_expired(now.wall)
+            && tier.records().has_expired(now.date)
         {
-            tier.change_records().forget_expired(now.wall);
+            tier.change_records().forget_expired(now.date);
         }
         if tier.records().count(RecordKind::Ban) > 0 {
             tier.mesh

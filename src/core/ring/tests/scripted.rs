@@ -101,6 +101,7 @@ impl Scripted {
         let now = Now {
             mono: Mono(1),
             wall: Wall(setup.begins),
+            date: Wall(setup.begins),
         };
         let others = setup.proxies.iter().map(|&n| d(n));
         Scripted {
@@ -133,6 +134,7 @@ impl Scripted {
         Now {
             mono: Mono(self.mono),
             wall: Wall(self.clock()),
+            date: Wall(self.clock()),
         }
     }
 

@@ -30,7 +30,7 @@ pub(super) struct Record {
     /// The next expiry among the certificates, as of the last check.
     expires: Option<Wall>,
     /// How the last checks have failed, and since when. `None`: the last one has passed.
-    failing: Option<(Discriminant<Outcome>, Wall)>,
+    failing: Option<(Discriminant<Outcome>, Mono)>,
     fault: Option<TlsFault>,
 }
 
@@ -93,11 +93,11 @@ impl Record {
         }
         let ends = self.certificates.iter().map(|shown| shown.expiry.expires);
         self.expires = ends.filter(|end| *end >= date).min();
-        self.note_outcome(service, outcome, date);
+        self.note_outcome(service, outcome);
         is_renewed || was_in_turn && has_changed
     }
 
-    fn note_outcome(&mut self, (service, address): Service, outcome: Outcome, date: Wall) {
+    fn note_outcome(&mut self, (service, address): Service, outcome: Outcome) {
         let manner = discriminant(&outcome);
         let (kind, why, pause) = match outcome {
             Outcome::Failed(why) => (FaultKind::Tls, why, 0),
@@ -111,7 +111,7 @@ impl Record {
             }
         };
         let Some((_, since)) = self.failing.filter(|(last, _)| *last == manner) else {
-            self.failing = Some((manner, date));
+            self.failing = Some((manner, self.checked));
             self.recheck = Some(self.checked.after(pause));
             return;
         };
