@@ -28,6 +28,7 @@ pub(super) fn gather(daemon: &DaemonHandles, view: Option<&RingView>, is_new: bo
             digest,
             age: clock::mono().duration_since(since).as_secs(),
         }),
+        date: Some(clock::real().0),
         ..Watched::default()
     };
     let for_clients = daemon.mail.tls.certificates.load();

@@ -8,8 +8,8 @@ use super::evidence::TierEvidence;
 use super::outcomes::{FAILING_PER_SERVED, is_delivery, users_with};
 use super::symptom::{Place, Symptom};
 use super::{
-    aliases, backends, certificates, lost_users, objections, outcomes, proxies, recovery, text,
-    tls_checks,
+    aliases, backends, certificates, clocks, lost_users, objections, outcomes, proxies, recovery,
+    text, tls_checks,
 };
 use homing_wire::outcomes::{HOLD, UserOutcome, UserSample};
 
@@ -35,6 +35,7 @@ pub fn judge(tier: &TierEvidence, previous: Option<&Verdict>) -> Option<Verdict>
     symptoms.extend(certificates::symptoms(tier));
     symptoms.extend(recovery::symptoms(tier));
     symptoms.extend(aliases::symptoms(tier));
+    symptoms.extend(clocks::symptoms(tier));
     objections::blame_promotion(&mut symptoms);
     let worst = if is_total_outage(&symptoms, tier) {
         Answer::No

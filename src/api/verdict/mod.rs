@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `evidence`, `watched` | what each proxy reports |
 //! | `outcomes`, `unproven`, `silence`, `lost_users` | the rules for real logins and deliveries |
-//! | `backends`, `tls_checks`, `proxies`, `certificates`, `aliases` | the rules that need no clients |
+//! | `backends`, `tls_checks`, `proxies`, `certificates`, `aliases`, `clocks` | the rules that need no clients |
 //! | `listeners` | the rules for connections that name no user |
 //! | `objections` | what a proxy finds wrong with its own state |
 //! | `recovery` | why health leaves a backend as it is |
@@ -18,6 +18,7 @@
 mod aliases;
 mod backends;
 mod certificates;
+mod clocks;
 mod document;
 mod evidence;
 mod judge;

@@ -22,6 +22,8 @@ pub struct Watched {
     pub stale_voters: Option<String>,
     /// The aliases by which this proxy places users. `None`: it serves no mail clients, or is too old to tell.
     pub aliases: Option<AliasesInForce>,
+    /// The system's clock at this proxy, seconds since 1970. `None`: its release does not tell.
+    pub date: Option<u64>,
 }
 
 /// The content of one proxy's `username_alias_file`.

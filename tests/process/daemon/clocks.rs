@@ -94,3 +94,27 @@ fn a_renewed_certificate_is_served_once_the_clock_is_corrected() {
     clocks.step_date(in_2001);
     tier.wait_status("not yet valid");
 }
+
+#[test]
+fn the_status_names_the_proxy_whose_clock_is_wrong_until_it_is_corrected() {
+    let clocks = ShiftedClocks::new();
+    clocks.step_date(-3);
+    let tier = start(Tier::builder().proxies(3), &clocks);
+    let wait_verdict = |status, text: &str| {
+        for proxy in 0..3 {
+            wait_until(text, || {
+                let (found, verdict, _) = tier.run(proxy, &["status", "--check"]);
+                found == status && verdict.contains(text)
+            });
+        }
+    };
+    wait_verdict(0, "Yes");
+    clocks.step_date(-600);
+    wait_verdict(
+        1,
+        &format!("proxy {}: its clock is 10 min behind", tier.proxy(0)),
+    );
+    assert_eq!(tier.answer(1, &["status"]).matches("ahead of").count(), 0);
+    clocks.step_date(600);
+    wait_verdict(0, "Yes");
+}

@@ -21,9 +21,8 @@ const SAME: i64 = 10;
 const SLACK: i64 = 30;
 /// Two measurements of one clock may differ by this many seconds, since clocks show whole seconds.
 const ROUNDING: i64 = 2;
-/// A corrected clock is measured again after this long, also on a busy connection. A proxy's clock that is being put
-/// right changes by a second in that time.
-const MEASURE_AGAIN: Duration = Duration::from_secs(8);
+/// A neighbour's clock is measured again after this long, on a busy connection as on a quiet one.
+const MEASURE_AGAIN: Duration = Duration::from_secs(2);
 
 /// By how much a clock that showed `time` between `from` and `to` of ours is ahead, at least; 0: perhaps not at
 /// all. Negative: it is behind.
@@ -140,7 +139,7 @@ impl PeerClock {
         }
         self.correction = Correction::of(ahead);
         let is_corrected = self.correction != Correction::default();
-        self.measure_at = is_corrected.then(|| now.mono + MEASURE_AGAIN);
+        self.measure_at = Some(now.mono + MEASURE_AGAIN);
         (is_corrected && before == Correction::default()).then_some(ahead)
     }
 

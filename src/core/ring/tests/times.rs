@@ -131,3 +131,16 @@ fn a_clock_that_is_put_right_is_noticed_on_a_busy_connection() {
     hop.login_at_left(USER);
     assert_eq!(hop.age(USER), Some(0));
 }
+
+#[test]
+fn a_clock_that_drifts_is_corrected_on_a_busy_connection() {
+    let mut hop = Hop::new(0, 0);
+    for second in 1..=120 {
+        hop.s.pass(1);
+        hop.ahead = -i64::from(second) / 2;
+        hop.login_at_left(USER + second);
+        hop.answer_ping();
+        let age = hop.age(USER + second);
+        assert!(matches!(age, Some(0..=11)), "{age:?} after {second} s");
+    }
+}
