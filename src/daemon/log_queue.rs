@@ -26,6 +26,8 @@ use homing_wire::words::counted;
 const ROOM: usize = 8192;
 /// Further room for operators' commands, which logins must not crowd out: one for each backend of a large tier.
 const AUDIT_ROOM: usize = 1024;
+/// The name of the thread that writes.
+pub(crate) const THREAD: &str = "log";
 /// While the thread rests, nobody who logs has to wake it, and it writes what has come as one.
 const PAUSE: Duration = Duration::from_millis(5);
 /// This many bytes go into a pipe in one piece, no matter who else writes there (PIPE_BUF).
@@ -103,7 +105,7 @@ impl LogQueue {
         };
         // Signals are for the threads that expect them. The new one has the mask of this one.
         let before = SigSet::all().thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
-        let started = threads::spawn("log", Cpus::All, move || output.run(&receiver));
+        let started = threads::spawn(THREAD, Cpus::All, move || output.run(&receiver));
         before.thread_set_mask()?;
         started.map(|_| queue)
     }

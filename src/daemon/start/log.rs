@@ -1,7 +1,10 @@
 //! Where the log goes: standard error, systemd's journal, or Dovecot's log process. None of them can hold up who logs.
 
-use std::io;
+use std::backtrace::{Backtrace, BacktraceStatus};
+use std::io::{self, Write};
+use std::panic::{self, PanicHookInfo};
 use std::sync::OnceLock;
+use std::thread;
 use std::time::Duration;
 
 use tracing_subscriber::filter::{LevelFilter, Targets};
@@ -14,7 +17,7 @@ use crate::log_queue::{self, LogQueue};
 use crate::text_log::{TextLayer, Utc};
 use crate::{dovecot_log, journal};
 use homing_core::log_limit::AUDIT;
-use homing_os::executor;
+use homing_os::{executor, release};
 use homing_settings::{LogFormat, log_level};
 
 /// How long the last lines may take at the end of the process.
@@ -50,19 +53,40 @@ pub fn flush() -> bool {
         .is_none_or(|queue| (0..2).all(|_| queue.flush(LAST_LINES)))
 }
 
-/// Lines go to `write` from now on, on a thread of its own. Those before a panic are written before it is reported.
+/// Lines go to `write` from now on, on a thread of its own. So does the report of a panic.
 fn queue(
     at_once: usize,
     write: impl FnMut(&[u8]) -> io::Result<()> + Send + 'static,
 ) -> io::Result<LogQueue> {
     let queue = LogQueue::start(at_once, write)?;
-    let tell = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |panic| {
-        if flush() {
-            tell(panic);
-        }
-    }));
+    panic::set_hook(Box::new(log_panic));
     Ok(QUEUE.get_or_init(|| queue).clone())
+}
+
+/// Logs a panic as one error, and waits until it is written: a release build aborts next.
+fn log_panic(panic: &PanicHookInfo<'_>) {
+    let thread = thread::current();
+    let thread = thread.name().unwrap_or("unnamed");
+    let place = panic
+        .location()
+        .map_or_else(String::new, ToString::to_string);
+    let mut line = format!(
+        "homing {}: thread {thread} panicked at {place}: {}",
+        release::name(),
+        panic.payload_as_str().unwrap_or("no message")
+    );
+    let backtrace = Backtrace::capture();
+    if backtrace.status() == BacktraceStatus::Captured {
+        line += &format!("\n{backtrace}");
+    }
+    if thread == log_queue::THREAD {
+        // Nothing is left to report this failure to.
+        let _ = writeln!(io::stderr(), "{line}");
+    } else {
+        // This target passes each `log_level`, and has room in a full queue.
+        tracing::error!(target: AUDIT, "{line}");
+        flush();
+    }
 }
 
 /// Whether standard error is the stream to systemd's journal that the variable reports. A program that a service has

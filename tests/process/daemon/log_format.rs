@@ -3,10 +3,14 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
+use std::process::Command;
 
 use nix::sys::signal::Signal;
 
 use crate::process::rig::stage::metric;
+use homing::daemon::start::log;
+use homing::settings::LogFormat;
+use homing_kit::child;
 use homing_kit::standalone::homing::{end_with_us, run, wait_end};
 use homing_kit::standalone::peer::HELLO;
 use homing_kit::standalone::{EchoAuth, Peer, SOON, Site, listen, wait_until};
@@ -31,6 +35,54 @@ fn log_of_a_refused_login(format: &str) -> String {
         client.send("AUTH\t1\tPLAIN\tservice=imap\tsession=AbC+1\tresp=x\n");
     }
     homing.stop()
+}
+
+#[test]
+fn a_panic_is_one_error_with_version_and_thread() {
+    const FORMAT: &str = "HOMING_TEST_LOG_FORMAT";
+    if let Ok(format) = std::env::var(FORMAT) {
+        let format = if format == "json" {
+            LogFormat::Json
+        } else {
+            LogFormat::Plain
+        };
+        let _level = log::start("off", format).unwrap();
+        let thread = std::thread::Builder::new().name("mail-3".to_owned());
+        assert!(
+            thread
+                .spawn(|| panic!("two\nlines"))
+                .unwrap()
+                .join()
+                .is_err()
+        );
+        std::process::exit(0);
+    }
+    let log_in = |format| {
+        let [program, arguments @ ..] = child::command_line();
+        let mut command = Command::new(program);
+        command
+            .args(arguments)
+            .env(FORMAT, format)
+            .env_remove("RUST_BACKTRACE");
+        run(command).2
+    };
+    let version = env!("CARGO_PKG_VERSION");
+    let expected = format!(
+        "homing {version} (unknown): thread mail-3 panicked at {}:",
+        file!()
+    );
+    let plain = log_in("plain");
+    assert!(
+        plain.contains(&format!("ERROR {expected}")) && plain.lines().count() == 1,
+        "{plain}"
+    );
+    let json: serde_json::Value = serde_json::from_str(&log_in("json")).unwrap();
+    let message = json["message"].as_str().unwrap();
+    assert!(
+        message.starts_with(&expected) && message.ends_with(": two\nlines"),
+        "{json}"
+    );
+    assert_eq!(json["level"], "ERROR");
 }
 
 #[test]
