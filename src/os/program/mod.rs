@@ -33,6 +33,8 @@ pub const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin
 /// How often it is looked at whether a program has ended that has closed its output, or whose
 /// children keep it open.
 const LOOK_MS: u16 = 20;
+/// A pipe holds 64 KiB.
+const READS_OF_FULL_PIPE: usize = 16;
 
 /// Why a program has not succeeded.
 #[derive(Debug, thiserror::Error)]
@@ -68,6 +70,17 @@ fn after_colon(output: &str) -> String {
         true => String::new(),
         false => format!(": {output}"),
     }
+}
+
+/// Adds up to 4 KiB to `answer`, and returns their number: 0 at the end of the output, `None` after the timeout.
+fn read_some(output: &mut PipeReader, answer: &mut Answer, timeout_ms: u16) -> Option<usize> {
+    if !wait(&*output, PollFlags::POLLIN, timeout_ms).unwrap_or(false) {
+        return None;
+    }
+    let mut buffer = [0; 4096];
+    let count = output.read(&mut buffer).unwrap_or(0);
+    answer.push(&buffer[..count]);
+    Some(count)
 }
 
 /// One run of a program.
@@ -128,15 +141,8 @@ impl Invocation {
     fn wait(&self, mut output: PipeReader, handle: &Handle) -> Result<(), ProgramError> {
         let mut answer = Answer::default();
         let (status, killed) = loop {
-            let mut ready = false;
-            if wait(&output, PollFlags::POLLIN, LOOK_MS).unwrap_or(false) {
-                let mut buffer = [0; 4096];
-                let count = output.read(&mut buffer).unwrap_or(0);
-                answer.push(&buffer[..count]);
-                ready = count > 0;
-                if count == 0 {
-                    clock::sleep_until(clock::mono().after(u64::from(LOOK_MS) * 1_000_000));
-                }
+            if read_some(&mut output, &mut answer, LOOK_MS) == Some(0) {
+                clock::sleep_until(clock::mono().after(u64::from(LOOK_MS) * 1_000_000));
             }
             let mut state = handle.lock();
             if self.until <= clock::mono() {
@@ -145,7 +151,7 @@ impl Invocation {
             let Running::Program(program) = &mut *state else {
                 return Err(ProgramError::Aborted);
             };
-            if !ready && let Some(status) = program.status() {
+            if let Some(status) = program.status() {
                 let killed = program.killed;
                 *state = Running::Nothing;
                 break (status, killed);
@@ -153,6 +159,12 @@ impl Invocation {
         };
         if status.success() {
             return Ok(());
+        }
+        // The program may have written and ended since the last read. A child that writes on must not hold this up.
+        for _ in 0..READS_OF_FULL_PIPE {
+            if read_some(&mut output, &mut answer, 0).unwrap_or(0) == 0 {
+                break;
+            }
         }
         let output = answer.text();
         Err(match killed {

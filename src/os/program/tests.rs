@@ -55,3 +55,23 @@ fn no_child_outlives_the_program() {
         status.ok().is_none_or(|status| status.contains("zombie"))
     });
 }
+
+/// The test holds the handle, which stops the waiting thread between its read and its check of the exit status.
+#[test]
+fn output_that_comes_just_before_the_exit_is_kept() {
+    let invocation = shell("sleep 0.5; echo no route; exit 3", PATIENCE);
+    let (reader, writer) = io::pipe().unwrap();
+    let child = invocation.spawn(None, writer).unwrap();
+    let status = format!("/proc/{}/status", child.id());
+    let handle = Arc::new(Mutex::new(Running::Program(Program::new(child, None))));
+    std::thread::scope(|scope| {
+        let held = handle.lock();
+        let waiting = scope.spawn(|| invocation.wait(reader, &handle));
+        wait_until("the exit", PATIENCE, || {
+            fs::read_to_string(&status).unwrap().contains("zombie")
+        });
+        drop(held);
+        let error = waiting.join().unwrap().unwrap_err();
+        assert_eq!(error.to_string(), "/bin/sh: exit status: 3: no route");
+    });
+}
