@@ -337,6 +337,8 @@ fn auth_socket(path: &Path) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Write;
+
     use super::*;
 
     #[test]
@@ -354,8 +356,22 @@ mod tests {
     }
 
     #[test]
-    fn this_machine_will_do() {
-        io_uring().unwrap();
+    fn io_uring_works_or_its_refusal_is_explained() {
+        let Err(why) = io_uring() else {
+            return try_io_uring().unwrap();
+        };
+        assert!(!matches!(why, IoUringError::Other(_)), "{why}");
+        assert!(
+            std::env::var_os("HOMING_REQUIRE_IO_URING").is_none(),
+            "{why}"
+        );
+        // The test harness would hide what `eprintln!` writes.
+        let note = "the tests run by epoll, and those of io_uring only check its refusal";
+        writeln!(std::io::stderr(), "note: {note}: {why}").unwrap();
+    }
+
+    #[test]
+    fn this_machine_has_descriptors() {
         descriptors(16).unwrap();
     }
 

@@ -1,19 +1,17 @@
 //! Turns of a relay, with a client and an auth that a test speaks for.
 
 use std::io::{ErrorKind, Read as _, Write as _};
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::AsFd;
 use std::os::unix::net::{UnixListener, UnixStream};
 
 use super::*;
 use homing_core::lookup::Socket;
 use homing_kit::clock::{PATIENCE, wait_for, wait_until};
 use homing_kit::dead_socket;
+use homing_kit::drivers::{self, NewDriver};
 use homing_kit::user_table::with_backends;
 use homing_os::wake::Wake;
 use homing_settings::Config;
-
-type New = fn(BorrowedFd<'_>) -> io::Result<driver::Any>;
-const DRIVERS: [New; 2] = [driver::by_epoll, driver::by_io_uring];
 
 /// A few turns, which usually pass on all that there is to read. Only silence may be asserted after them.
 fn turn(relay: &mut Relay) {
@@ -42,7 +40,7 @@ fn accept(relay: &mut Relay, listener: &UnixListener) -> UnixStream {
     auth
 }
 
-fn relay(user_table: &Arc<UserTable>, new: New) -> (Relay, Wake) {
+fn relay(user_table: &Arc<UserTable>, new: NewDriver) -> (Relay, Wake) {
     let wake = Wake::new().unwrap();
     let setup = Setup {
         io: new(wake.as_fd()).unwrap(),
@@ -86,12 +84,12 @@ struct Rig {
 
 impl Rig {
     /// `minor`: of the protocol that auth speaks.
-    fn new(driver: New, minor: u32) -> Rig {
+    fn new(driver: NewDriver, minor: u32) -> Rig {
         Rig::with(driver, minor, 1)
     }
 
     /// A rig with this many backends.
-    fn with(driver: New, minor: u32, backends: u8) -> Rig {
+    fn with(driver: NewDriver, minor: u32, backends: u8) -> Rig {
         let files = tempfile::tempdir().unwrap();
         let path = files.path().join("auth");
         let listener = UnixListener::bind(&path).unwrap();
@@ -149,7 +147,7 @@ const CANCEL: &str = "CANCEL\t1\n";
 
 #[test]
 fn a_lookup_that_waits_is_forgotten_when_its_client_takes_it_back() {
-    for driver in DRIVERS {
+    for driver in drivers::available() {
         let mut rig = Rig::with(driver, 4, 0);
         rig.asked("AUTH\t1\tPLAIN\tresp=\nAUTH\t2\tPLAIN\tresp=\n");
         let waits = "\tuser=ann\tproxy\n";
@@ -162,7 +160,7 @@ fn a_lookup_that_waits_is_forgotten_when_its_client_takes_it_back() {
 
 #[test]
 fn nobody_is_placed_for_a_request_that_was_taken_back() {
-    for driver in DRIVERS {
+    for driver in drivers::available() {
         let mut rig = Rig::new(driver, 4);
         rig.asked("AUTH\t1\tPLAIN\tresp=\n");
         rig.asked(CANCEL);
@@ -196,7 +194,7 @@ fn a_name_that_would_blind_anvil_is_turned_away() {
 /// Auth restarts just then: what the client has said is kept, and it may leave.
 #[test]
 fn a_client_waits_for_an_auth_that_is_not_there_yet() {
-    for driver in DRIVERS {
+    for driver in drivers::available() {
         let files = tempfile::tempdir().unwrap();
         let path = files.path().join("auth");
         dead_socket::at_path(&path);
@@ -240,7 +238,7 @@ fn a_client_waits_for_an_auth_that_is_not_there_yet() {
 /// Auth hangs, and clients that have asked much leave: their connections do not stay.
 #[test]
 fn a_client_that_leaves_a_hanging_auth_is_seen_to_leave() {
-    for driver in DRIVERS {
+    for driver in drivers::available() {
         let mut rig = Rig::new(driver, 4);
         let line = format!("AUTH\t1\tPLAIN\tresp={}\n", "x".repeat(1000));
         let end = clock::mono().after(30 * Mono::SECOND);

@@ -103,11 +103,16 @@ fn reason(error: &GlommioError<()>) -> String {
 mod tests {
     use std::sync::mpsc;
 
+    use homing_kit::drivers::io_uring_is_refused;
+
     use super::*;
 
     /// Fails within a thousand turns with a timer of some microseconds.
     #[test]
     fn a_task_that_is_ready_is_run_however_often_it_makes_way() {
+        if io_uring_is_refused() {
+            return assert!(make(threads::cpu_of_ring()).is_none());
+        }
         let cpu = threads::cpu_of_ring();
         let (sender, receiver) = mpsc::channel();
         let thread = std::thread::spawn(move || {
@@ -128,6 +133,9 @@ mod tests {
     #[test]
     fn a_poll_that_outlasts_the_preemption_timer_returns() {
         const TIMER: Duration = Duration::from_secs(2);
+        if io_uring_is_refused() {
+            return assert!(make(threads::cpu_of_ring()).is_none());
+        }
         let (sender, receiver) = mpsc::channel();
         std::thread::spawn(move || {
             let executor =

@@ -21,6 +21,7 @@
 //! | [`child`] | a test that runs itself again, as a child process |
 //! | [`released`] | the records of releases, and the facts that are compared with them |
 //! | [`user_table`] | user tables for unit tests |
+//! | [`drivers`] | the I/O drivers that this machine allows |
 //! | [`seccomp`] | forbids system calls to a process |
 //! | [`base64`] | base64 that does not come from the code under test |
 
@@ -35,6 +36,7 @@ pub mod base64;
 pub mod child;
 pub mod clock;
 pub mod dead_socket;
+pub mod drivers;
 pub mod e2e;
 pub mod heartbeat;
 pub mod http_client;

@@ -170,7 +170,7 @@ fn nothing_secret_is_left_in_freed_memory() {
 
     nothing_is_left_by_tls();
 
-    for new in [driver::by_epoll, driver::by_io_uring] {
+    for new in homing_kit::drivers::available() {
         for passed in [false, true] {
             let freed = left_behind(|| through_a_driver(new, passed));
             assert_eq!(freed, 0, "bytes that waited for a mail client");
@@ -415,7 +415,7 @@ impl Relayed {
         let user_table = Arc::new(UserTable::new(snapshot, shared_config, 1).expect("descriptors"));
         let wake = Wake::new().expect("descriptors");
         let setup = Setup {
-            io: driver::by_io_uring(wake.as_fd()).expect("a driver"),
+            io: driver::new(wake.as_fd()).expect("a driver"),
             user_table: Arc::clone(&user_table),
             waits: Arc::new(Waits::default()),
             waker: Arc::new(drop),

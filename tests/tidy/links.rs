@@ -7,7 +7,7 @@ use homing_kit::manual;
 use super::{all_files, files, say};
 
 /// The table of former paths, from which the site makes its redirects.
-pub(super) const MOVED: &str = "docs/moved.md";
+const MOVED: &str = "docs/moved.md";
 
 /// The anchor of a heading, as mdBook and GitHub make it.
 fn anchor(heading: &str) -> String {

@@ -111,14 +111,14 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use homing_os::driver::{by_epoll, by_io_uring};
     use homing_os::wake::Wake;
 
     const MOMENT: Duration = Duration::from_millis(20);
 
     fn with_both(test: fn(RingSocket, TcpStream, &mut dyn Driver)) {
         let wake = Wake::new().unwrap();
-        for mut io in [by_epoll(wake.as_fd()), by_io_uring(wake.as_fd())].map(Result::unwrap) {
+        for new in homing_kit::drivers::available() {
+            let mut io = new(wake.as_fd()).unwrap();
             let listener = TcpListener::bind("127.0.0.1:0").unwrap();
             let theirs = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
             let (ours, _) = listener.accept().unwrap();

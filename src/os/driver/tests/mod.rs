@@ -1,4 +1,5 @@
-//! Both drivers, side by side: each test runs over epoll, over io_uring, and over io_uring that reads ahead.
+//! Both drivers, side by side: each test runs over epoll and, where it is allowed, over io_uring with and without
+//! read-ahead.
 
 mod closed;
 mod crowded;
@@ -10,6 +11,7 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::os::fd::AsFd;
 
 use homing_kit::child;
+use homing_kit::drivers::io_uring_is_refused;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use socket2::{Domain, SockRef, Socket, Type};
 
@@ -38,7 +40,12 @@ fn both(test: fn(Rig)) {
         ("io_uring", by_io_uring, false),
         ("io_uring ahead", by_io_uring, true),
     ];
-    for (name, new, reads_ahead) in drivers {
+    let available = if io_uring_is_refused() {
+        &drivers[..1]
+    } else {
+        &drivers
+    };
+    for &(name, new, reads_ahead) in available {
         let wake = Wake::new().unwrap();
         let io = new(wake.as_fd()).unwrap();
         test(Rig {

@@ -4,6 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::net::UnixStream;
 
+use homing_kit::drivers::io_uring_is_refused;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 use super::*;
@@ -32,6 +33,9 @@ fn wait_for_bytes(ring: &mut UringDriver) {
 
 #[test]
 fn nothing_is_left_of_what_came_in_a_shared_buffer() {
+    if io_uring_is_refused() {
+        return;
+    }
     let words = b"a password that occurs nowhere else";
     let (mut ring, sock, mut peer) = one();
     ring.read(sock);
@@ -45,6 +49,9 @@ fn nothing_is_left_of_what_came_in_a_shared_buffer() {
 
 #[test]
 fn what_nobody_asks_for_is_bounded() {
+    if io_uring_is_refused() {
+        return;
+    }
     let (mut ring, sock, mut peer) = one();
     ring.read_ahead(sock);
     peer.write_all(b"first").unwrap();
@@ -61,6 +68,9 @@ fn what_nobody_asks_for_is_bounded() {
 
 #[test]
 fn a_send_that_fails_is_known_among_more_events_than_the_kernel_has_room_for() {
+    if io_uring_is_refused() {
+        return;
+    }
     let (mut ring, _sock, mut peer) = one();
     let (full, _reader) = UnixStream::pair().unwrap();
     full.set_nonblocking(true).unwrap();
@@ -86,6 +96,9 @@ fn a_send_that_fails_is_known_among_more_events_than_the_kernel_has_room_for() {
 
 #[test]
 fn receives_are_cancelled_from_the_newest_to_the_oldest() {
+    if io_uring_is_refused() {
+        return;
+    }
     let (mut ring, first, _peer) = one();
     let pairs = [(); 2].map(|()| UnixStream::pair().unwrap());
     let [(second, _peer), (third, _other)] =
@@ -102,6 +115,9 @@ fn receives_are_cancelled_from_the_newest_to_the_oldest() {
 
 #[test]
 fn a_parked_socket_is_detached_without_the_kernel() {
+    if io_uring_is_refused() {
+        return;
+    }
     let (mut ring, sock, _peer) = one();
     ring.read(sock);
     ring.wait(Duration::ZERO).unwrap();
@@ -141,6 +157,9 @@ fn wait_until_idle(ring: &mut UringDriver) {
 
 #[test]
 fn a_socket_with_an_old_receive_is_closed_without_a_cancellation() {
+    if io_uring_is_refused() {
+        return;
+    }
     for read in [UringDriver::read, UringDriver::read_ahead] {
         let (mut ring, sock, mut peer) = with_old_receive(read);
         ring.close(sock);
@@ -153,6 +172,9 @@ fn a_socket_with_an_old_receive_is_closed_without_a_cancellation() {
 
 #[test]
 fn a_socket_with_an_old_receive_is_closed_while_bytes_arrive() {
+    if io_uring_is_refused() {
+        return;
+    }
     for read in [UringDriver::read, UringDriver::read_ahead] {
         let (mut ring, sock, mut peer) = with_old_receive(read);
         peer.write_all(b"late").unwrap();
@@ -164,6 +186,9 @@ fn a_socket_with_an_old_receive_is_closed_while_bytes_arrive() {
 
 #[test]
 fn a_socket_with_an_old_receive_still_works_in_the_next_process() {
+    if io_uring_is_refused() {
+        return;
+    }
     let detach: fn(&mut UringDriver, Sock) = |ring, sock| assert!(ring.detach(sock).is_none());
     let pause_and_close: fn(&mut UringDriver, Sock) = |ring, sock| {
         ring.pause();
