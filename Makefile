@@ -59,7 +59,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all help demo unit test test-interop test-driver test-optimised lint doc lint-scripts deny test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos old-program test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-loadgen bench-certificates bench-sessions bench-scale bench-long-link bench-recovery bench-migration soak pictures screenshots site pgo deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check
+.PHONY: all help demo unit test test-interop test-driver test-optimised lint doc lint-scripts deny test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos old-program test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-oldest-rust test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-loadgen bench-certificates bench-sessions bench-scale bench-long-link bench-recovery bench-migration soak pictures screenshots site pgo deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check
 
 ## Every day
 
@@ -140,10 +140,8 @@ sim: ## SEEDS=10000 simulated rings of each kind
 	HOMING_SIM_SEEDS=$(SEEDS) $(CARGO) test --profile long-sim -p homing-core --test sim -- --nocapture seeds
 	HOMING_FULL_SIZE=1 $(CARGO) test --profile long-sim -p homing-core --test sim -- --skip seeds
 
-sim-digests: ## whether simulated proxies still write and log what tests/golden/sim has recorded
-	HOMING_SIM_DIGESTS=$(CURDIR)/tests/golden/sim $(MAKE) sim SEEDS=1000
-	git add --intent-to-add tests/golden/sim
-	git diff --exit-code --stat tests/golden/sim
+sim-digests: ## whether simulated proxies write and log the same as at BASE=HEAD
+	CARGO="$(CARGO)" sh tests/sim/compare.sh $(or $(BASE),HEAD)
 
 sim-size: ## what rings of 2 to 30 proxies cost, simulated
 	$(CARGO) test --workspace --test sim -- --nocapture size::
@@ -364,6 +362,9 @@ image-test: ## the container image, built and started without an engine; as root
 	$(PACKAGE_BUILD)
 	sh tests/setup.sh
 	sh tests/lab/packages/oci.sh
+
+test-oldest-rust: ## whether all code compiles with the Rust of `rust-version`; needs micromamba, unless rustup has it
+	sh tests/lab/oldest_rust.sh
 
 install-test: ## cargo install --git of the last commit, and its demo
 	CARGO="$(CARGO)" sh tests/lab/packages/from_git.sh
