@@ -290,6 +290,10 @@ impl BackendLines {
             // A proxy that knows no stamps has changed it a moment ago, or brings its settings.
             if has_changed && tier.is_handshaked() {
                 tier.stamp_backend(line.id);
+            } else if has_changed && self.only_follows(tier) {
+                // The ring has had a later command than the saved one. With the saved stamp, another joining proxy
+                // would take the two states for a crossing.
+                tier.change_backends().stamp(line.id, Wall(0));
             }
             return;
         };
