@@ -24,6 +24,8 @@ use homing_wire::words::counted;
 
 /// Bytes of one read.
 const PIECE: usize = 64 * 1024;
+/// Bytes that are parsed between two checks of the memory. A default domain can make short lines 60 times as long.
+const UNCHECKED: usize = 4096;
 /// UTF-16 is converted as a whole. This is enough for 20 million users.
 const MAX_UTF16: u64 = 2 << 30;
 /// How often a file is read that changes meanwhile. The commands of a migration may each append a line.
@@ -151,8 +153,8 @@ fn parse_utf8(
     let room = MemoryCaps::own().room();
     let mut parsed = 0;
     while let piece @ [_, ..] = input.fill_buf()? {
-        parser.push(piece)?;
-        let length = piece.len();
+        let length = piece.len().min(UNCHECKED);
+        parser.push(&piece[..length])?;
         input.consume(length);
         parsed += length as u64;
         let taken = parser.memory() as u64;
