@@ -19,6 +19,7 @@ fn start(builder: Builder<()>, clocks: &ShiftedClocks) -> Tier {
         if number != 0 {
             return settings.start();
         }
+        settings.write();
         let command = clocks.apply(settings.command());
         Homing::start(settings, command)
     })

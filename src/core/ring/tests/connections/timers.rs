@@ -32,19 +32,19 @@ fn a_pong_that_nobody_waits_for_is_ignored() {
 }
 
 #[test]
-fn neighbours_are_asked_after_2_seconds_of_silence() {
+fn neighbours_are_asked_every_2_seconds() {
     let (mut s, left, right) = between();
     s.pass_ms(1_999);
     assert_eq!(pings(&s.all(left)) + pings(&s.all(right)), 0);
     s.pass_ms(1);
     assert_eq!(s.all(left), [format!("PING\t{}\t0", s.clock())]);
     assert_eq!(pings(&s.all(right)), 1);
-    // What comes in puts it off.
+    // Input does not put it off, since the PONG shows the clock.
     s.pass(1);
     s.say(left, "PING\t1\t1");
     s.forget();
     s.pass_ms(1_999);
-    assert_eq!(pings(&s.all(left)), 0);
+    assert_eq!(pings(&s.all(left)), 1);
     assert_eq!(pings(&s.all(right)), 1);
 }
 
