@@ -25,9 +25,9 @@ fn serve_reload_upgrade_and_stop(director_settings: &'static str) {
         clocks.age(age);
         logins_work_again(&tier, &mut client);
         let home = tier.visit(&mut client, "imap", "late");
-        let reloads = count("reloaded");
+        let reloads = count("reload: done");
         tier.director.signal(libc::SIGHUP);
-        wait_until("the reload", PATIENCE, || count("reloaded") > reloads);
+        wait_until("the reload", PATIENCE, || count("reload: done") > reloads);
         tier.director.upgrade();
         assert_eq!(tier.visit(&mut client, "imap", "late"), home);
         assert_eq!(client.session("imap.noop", "early")["ok"], true);
@@ -36,6 +36,7 @@ fn serve_reload_upgrade_and_stop(director_settings: &'static str) {
         tier.visit(&mut client, "imap", "late");
         tier.director.stop();
         tier.director.run_by(clocks.launcher());
+        // The users of all earlier state files have expired.
         assert_eq!(tier.director.users().total, 1, "the user of the state file");
     }
     assert_eq!(count("panicked"), 0);

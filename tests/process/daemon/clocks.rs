@@ -11,7 +11,7 @@ use homing_kit::authority::Authority;
 use homing_kit::shifted_clocks::{DAY, ShiftedClocks};
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::{Homing, wait_for, wait_until};
-use homing_kit::tier::{Builder, Tier};
+use homing_kit::tier::{Builder, HEALTH_PORT, Tier};
 
 /// Proxy 0 has `clocks`, and the others those of the machine.
 fn start(builder: Builder<()>, clocks: &ShiftedClocks) -> Tier {
@@ -46,7 +46,7 @@ fn bans_and_events_follow_a_step_at_once_and_users_keep_their_place() {
         assert!(ban["seconds_left"].as_u64().unwrap() <= 3600, "{ban}");
         let event = wait_for("the event", || {
             let events = tier.json(0, &["events"]);
-            let mut events = events.as_array().unwrap().iter();
+            let mut events = events["items"].as_array().unwrap().iter();
             events
                 .find(|event| event.to_string().contains("127.0.0.5"))
                 .cloned()
@@ -100,7 +100,10 @@ fn a_renewed_certificate_is_served_once_the_clock_is_corrected() {
 fn the_status_names_the_proxy_whose_clock_is_wrong_until_it_is_corrected() {
     let clocks = ShiftedClocks::new();
     clocks.step_date(-3);
-    let tier = start(Tier::builder().proxies(3), &clocks);
+    let builder = Tier::builder()
+        .proxies(3)
+        .listener("health", HEALTH_PORT, "");
+    let tier = start(builder, &clocks);
     let wait_verdict = |status, text: &str| {
         for proxy in 0..3 {
             wait_until(text, || {
