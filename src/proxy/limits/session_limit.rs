@@ -85,8 +85,8 @@ pub struct ProcessLimits {
 /// The serving cores would leave no memory for clients. The kernel would kill the process without a word.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{cores} serving cores need {} MiB of memory, and the cap is {} MiB: set cores = {fitting}, or raise MemoryMax= in \
-     the systemd unit, or the container's memory limit",
+    "{cores} serving cores need {} MiB of memory, and the cap is {} MiB: set cores = {fitting}, or raise MemoryMax= or \
+     LimitDATA= in the systemd unit, or the container's memory limit",
     .needed >> 20,
     .cap >> 20
 )]

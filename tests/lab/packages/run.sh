@@ -603,7 +603,7 @@ refuse_upgrade() {
     sed '1,/^%postun$/d' "$here/../../../dist/rpm/homing.spec" > "$inside/root/postun"
     for command in "dpkg -i /root/homing.deb" "sh /root/postun 1" "sh /root/postun-1.2.0 1"; do
         must in_it sh -c "$command" > "$work/refusal" 2>&1
-        grep -q "raise LimitDATA=" "$work/refusal" || fail "$command gives no reason: $(cat "$work/refusal")"
+        grep -q "the cap is 128 MiB" "$work/refusal" || fail "$command gives no reason: $(cat "$work/refusal")"
         [ "$(in_it systemctl show -P MainPID homing)" = "$before" ] || fail "$command has restarted the proxy"
         must login alice
     done
