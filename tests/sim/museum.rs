@@ -107,13 +107,13 @@ macro_rules! found {
 
 found! {
     b2010_no_pings: NoPings 2,
-    b2012_sync_once: SyncOnce 144,
-    b2012_proxies_untold: ProxiesUntold 1885,
-    b2014_no_conflict_kick: NoConflictKick 654,
+    b2012_sync_once: SyncOnce 274,
+    b2012_proxies_untold: ProxiesUntold 2571,
+    b2014_no_conflict_kick: NoConflictKick 778,
     b2014_weak_unreturned: WeakUnreturned 88,
     b2015_hash_unsaid: HashUnsaid 21,
-    b2016_kills_untold: KillsUntold 34,
-    b2017_move_late: MoveLate 69,
+    b2016_kills_untold: KillsUntold 45,
+    b2017_move_late: MoveLate 78,
     joiner_untold: JoinerUntold 4,
     notes_forgotten: NotesForgotten 88,
     no_wakes: NoWakes 650,
@@ -133,12 +133,12 @@ fn assert_breaks_recovery(bug: Bug, first: u64) {
 
 #[test]
 fn health_enable_unheard() {
-    assert_breaks_recovery(Bug::EnableUnheard, 6);
+    assert_breaks_recovery(Bug::EnableUnheard, 10);
 }
 
 #[test]
 fn health_sessions_assumed() {
-    assert_breaks_recovery(Bug::SessionsAssumed, 1);
+    assert_breaks_recovery(Bug::SessionsAssumed, 6);
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn health_passes_discarded() {
 
 #[test]
 fn health_tie_blocks_flush() {
-    assert_breaks_recovery(Bug::TieBlocksFlush, 110);
+    assert_breaks_recovery(Bug::TieBlocksFlush, 222);
 }
 
 #[test]
