@@ -103,7 +103,7 @@ fn pem_crls(key: &'static str, file: &Path, bytes: Secret) -> Result<Vec<Crl>, S
 }
 
 fn parse_crl(key: &'static str, file: &Path, der: &[u8]) -> Result<Crl, SetupError> {
-    let what = "a CRL cannot be used: it must be a complete one of version 2, as `openssl ca -gencrl` makes it with crlnumber";
+    let what = "a CRL cannot be used: it must be a complete one of version 2, as `openssl ca -gencrl` makes it with crlnumber. Nothing may follow one in DER";
     Crl::parse(der).ok_or_else(|| SetupError::file(key, file, what))
 }
 

@@ -20,7 +20,13 @@ const LINE: usize = 48;
 /// Tags of DER.
 const INTEGER: u8 = 0x02;
 const OBJECT_ID: u8 = 0x06;
+const UTC_TIME: u8 = 0x17;
+const GENERALIZED_TIME: u8 = 0x18;
 const SEQUENCE: u8 = 0x30;
+/// What shows a CRL that is not parsed: its label, the same in UTF-16, and its first fields in DER.
+const CRL_LABEL: &[u8] = b"X509 CRL";
+const CRL_LABEL_UTF16: &[u8] = b"X\x005\x000\x009\0 \0C\0R\0L";
+const CRL_FIELDS: &[u8] = &[INTEGER, 1, 1, SEQUENCE];
 
 /// Why a file gives no certificate or no key. The messages call the file FILE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -37,6 +43,11 @@ pub enum FormatError {
     /// The file's encoding is broken.
     #[error(transparent)]
     Encoding(#[from] text::BrokenUtf16),
+    /// `cat` has appended a CRL that cannot be parsed with the rest of the file.
+    #[error(
+        "an appended CRL is truncated or in another encoding: save all parts as PEM in ASCII, and join them again"
+    )]
+    UnreadableCrl,
     /// The key is encrypted.
     #[error("the key has a passphrase: remove it with `openssl pkey -in FILE -out new.key`")]
     Passphrase,
@@ -57,11 +68,17 @@ pub enum FormatError {
 
 /// One part of a file.
 enum Item<'a> {
-    /// Still in base64, since it may be large.
-    Crl(&'a [u8]),
+    Crl(CrlItem<'a>),
     Certificate(Secret),
     Key(Secret),
     Unusable(FormatError),
+}
+
+/// A CRL as the file has it, since it may be large.
+enum CrlItem<'a> {
+    Base64(&'a [u8]),
+    Der(&'a [u8]),
+    Unreadable,
 }
 
 /// The certificates of a file, in its order.
@@ -105,23 +122,32 @@ pub fn private_keys(file: &[u8]) -> Result<Vec<Zeroizing<PrivateKeyDer<'static>>
     Ok(found)
 }
 
-/// The CRLs among the PEM blocks of a file, in DER. Beside the file it allocates less than twice its size.
+/// The CRLs in and between the PEM blocks of a file, in DER. Beside the file it allocates less than twice its size.
 ///
 /// # Errors
-/// A block is damaged.
+/// A block is damaged, or a CRL would be left out, so that its revocations would not apply.
 pub fn crls(file: Secret) -> Result<Vec<Vec<u8>>, FormatError> {
+    let has = |bytes: &[u8]| find(&file, bytes).is_some();
+    let traces = [CRL_LABEL, CRL_FIELDS].map(|trace| has(trace).then_some(trace));
+    let is_mixed = has(CRL_LABEL_UTF16) && traces != [None, None];
     let text = text::utf8_secret(file)?;
+    // Decoding a file as UTF-16 hides a part that is not.
+    if is_mixed || traces.iter().flatten().any(|it| find(&text, it).is_none()) {
+        return Err(FormatError::UnreadableCrl);
+    }
     let mut found = Vec::new();
     for item in pem_items(&text)? {
-        if let Item::Crl(body) = item {
-            let mut base64 = body.to_vec();
-            base64.retain(u8::is_ascii_graphic);
-            found.push(
-                BASE64_STANDARD
-                    .decode(base64)
-                    .map_err(|_| FormatError::Damaged)?,
-            );
-        }
+        let Item::Crl(crl) = item else { continue };
+        found.push(match crl {
+            CrlItem::Base64(body) => {
+                let mut base64 = body.to_vec();
+                base64.retain(u8::is_ascii_graphic);
+                let der = BASE64_STANDARD.decode(base64);
+                der.map_err(|_| FormatError::Damaged)?
+            }
+            CrlItem::Der(der) => der.to_vec(),
+            CrlItem::Unreadable => return Err(FormatError::UnreadableCrl),
+        });
     }
     Ok(found)
 }
@@ -166,14 +192,22 @@ fn pem_items(mut text: &[u8]) -> Result<Vec<Item<'_>>, FormatError> {
     let mut items = Vec::new();
     loop {
         // `cat` may have put DER between the blocks. No text has these two bytes.
-        if let start @ [SEQUENCE, 0x81 | 0x82, ..] = text.trim_ascii_start()
+        if let start @ [SEQUENCE, 0x81..=0x84, ..] = text.trim_ascii_start()
             && let Some(value) = values(start).next()
         {
-            items.extend(der_items(value));
+            match is_crl(value) {
+                true => items.push(Item::Crl(CrlItem::Der(value))),
+                false => items.extend(der_items(value)),
+            }
             text = &start[value.len()..];
             continue;
         }
-        let Some(at) = find(text, BEGIN) else {
+        let begin = find(text, BEGIN);
+        let skipped = &text[..begin.unwrap_or(text.len())];
+        if find(skipped, CRL_FIELDS).is_some() || find(skipped, CRL_LABEL_UTF16).is_some() {
+            items.push(Item::Crl(CrlItem::Unreadable));
+        }
+        let Some(at) = begin else {
             return Ok(items);
         };
         let mut line = text[..at].iter().rev().take_while(|&&byte| byte != b'\n');
@@ -199,12 +233,17 @@ fn pem_items(mut text: &[u8]) -> Result<Vec<Item<'_>>, FormatError> {
                 true => Item::Unusable(FormatError::Passphrase),
                 false => Item::Key(decode(body)?),
             },
-            b"X509 CRL" => Item::Crl(body),
+            CRL_LABEL => Item::Crl(CrlItem::Base64(body)),
             b"PKCS7" => Item::Unusable(FormatError::Pkcs7("pem")),
             _ if label.ends_with(b"CERTIFICATE REQUEST") => Item::Unusable(FormatError::Request),
             _ => continue,
         });
     }
+}
+
+/// Only in a CRL is a time a field of the signed part. A certificate has its two in a SEQUENCE.
+fn is_crl(value: &[u8]) -> bool {
+    values(content(content(value))).any(|field| matches!(field, [UTC_TIME | GENERALIZED_TIME, ..]))
 }
 
 fn until_dashes(text: &[u8]) -> Result<(&[u8], &[u8]), FormatError> {
@@ -261,6 +300,25 @@ pub(crate) fn content(value: &[u8]) -> &[u8] {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_appended_crl_is_loaded_or_reported() {
+        let head = [SEQUENCE, 0x81, 129, SEQUENCE, 127];
+        let der = [&head, CRL_FIELDS, &[0, UTC_TIME, 120], &[b'1'; 120]].concat();
+        let ascii = block("X509 CRL", &der).into_bytes();
+        let mut utf16 = vec![0xff, 0xfe];
+        utf16.extend(ascii.iter().flat_map(|&byte| [byte, 0]));
+        let joined = |parts: &[&[u8]]| crls(Secret::new(parts.concat()));
+        assert_eq!(joined(&[&ascii, &der, &ascii]), Ok(vec![der.clone(); 3]));
+        assert_eq!(joined(&[&utf16, &utf16]), Ok(vec![der.clone(); 2]));
+        assert_eq!(joined(&[&ascii, b"# X509 CRL\n\0"]), Ok(vec![der.clone()]));
+        let error = Err(FormatError::UnreadableCrl);
+        assert_eq!(joined(&[&ascii, &der[..100]]), error);
+        assert_eq!(joined(&[&ascii, b"# newer\n", &der]), error);
+        assert_eq!(joined(&[&ascii, &utf16]), error);
+        assert_eq!(joined(&[&utf16, &ascii, &ascii]), error);
+        assert_eq!(joined(&[&utf16, &der]), error);
+    }
 
     #[test]
     fn a_block_has_lines_of_64_characters_and_is_never_moved() {
