@@ -1,11 +1,20 @@
 //! A director that has run for months or years, behind Dovecot's login processes.
 
+use std::collections::BTreeSet;
+
 use crate::interop::rig::cases::PROXY_24;
 use homing_kit::e2e::DirectorPlacement::Standalone;
-use homing_kit::e2e::{Client, DirectorTier, DirectorTierSpec, PATIENCE, User, wait_until};
+use homing_kit::e2e::{Client, DirectorTier, DirectorTierSpec, PATIENCE, User, admin, wait_until};
 use homing_kit::shifted_clocks::{AGES, ShiftedClocks};
 
 use super::supervised::logins_work_again;
+
+/// The hash and the backend of each user.
+fn placements(tier: &DirectorTier) -> BTreeSet<(String, String)> {
+    let rows = admin::rows(&tier.director.admin_socket(), "USER-LIST");
+    let user = |row: &Vec<String>| (row[0].clone(), row[2].clone());
+    rows.iter().map(user).collect()
+}
 
 fn serve_reload_upgrade_and_stop(director_settings: &'static str) {
     let clocks = ShiftedClocks::new();
@@ -34,10 +43,13 @@ fn serve_reload_upgrade_and_stop(director_settings: &'static str) {
 
         clocks.age(age);
         tier.visit(&mut client, "imap", "late");
+        let saved = placements(&tier);
         tier.director.stop();
         tier.director.run_by(clocks.launcher());
         // The users of all earlier state files have expired.
-        assert_eq!(tier.director.users().total, 1, "the user of the state file");
+        let loaded = placements(&tier);
+        assert!(!saved.is_empty());
+        assert!(saved.is_subset(&loaded), "{saved:?}, then {loaded:?}");
     }
     assert_eq!(count("panicked"), 0);
 }
