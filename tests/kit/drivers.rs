@@ -19,7 +19,8 @@ pub fn available() -> Vec<NewDriver> {
 /// Whether the kernel refuses io_uring. Then it asserts that the refusal is one that Homing explains, and that the
 /// program would take epoll. The test `io_uring_works_or_its_refusal_is_explained` prints the reason, and fails in CI.
 pub fn io_uring_is_refused() -> bool {
-    let Err(error) = driver::try_io_uring() else {
+    // When the kernel frees a ring, it interrupts a system call of the thread that has used it.
+    let Err(error) = std::thread::spawn(driver::try_io_uring).join().unwrap() else {
         return false;
     };
     let refusals = [
