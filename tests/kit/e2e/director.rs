@@ -358,10 +358,11 @@ impl Director {
     pub fn upgrade(&mut self) {
         adopt_orphans();
         let (log, old) = (self.log(), self.pid());
+        let earlier = count_lines(&log, "upgrade: process ");
         signal(old, libc::SIGUSR2);
         let pid = wait_for("another process", PATIENCE, || {
             let said = fs::read_to_string(&log).ok()?;
-            let (_, rest) = said.rsplit_once("upgrade: process ")?;
+            let rest = said.split("upgrade: process ").skip(earlier + 1).last()?;
             let pid = rest.split(' ').next()?.parse().ok()?;
             (pid != old).then_some(pid)
         });
