@@ -8,6 +8,7 @@ use homing_core::listener_faults::ListenerFaults;
 use homing_core::outcomes::{Attempt, OutcomeLog, Rejections, SampleGate};
 use homing_core::rejected_logins::RejectedLogins;
 use homing_mail::penalty::network;
+use homing_wire::health::UserLogins;
 use homing_wire::identity::BackendId;
 use homing_wire::outcomes::{
     Fault, OutcomeRow, RejectedLogin, StoredClients, StoredOnset, StoredProven, UserOutcome,
@@ -95,6 +96,11 @@ impl Outcomes {
     /// The latest logins from [`Outcomes::record_rejected_login`].
     pub fn rejected_logins(&self, now: Mono) -> Vec<RejectedLogin> {
         self.rejected_logins.lock().recent(now)
+    }
+
+    /// What has lately become of users' logins at a backend.
+    pub fn user_logins(&self, _backend: BackendId, _now: Mono) -> UserLogins {
+        UserLogins::default()
     }
 
     /// The backends and protocols in which [`Outcomes::rows`] has ever shown a success.
