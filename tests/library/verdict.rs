@@ -12,6 +12,7 @@ use homing_kit::situations::model::{ELSEWHERE, HOME, Model, ONSET, Stage, backen
 use homing_kit::situations::{Blamed, SITUATIONS, Situation, fails_if, situation};
 use homing_mail::name::{Aliases, Rules};
 use homing_user_table::outcomes::Outcomes;
+use homing_user_table::proven::TableEntry;
 use homing_wire::health::RecoveryException;
 use homing_wire::identity::BackendId;
 use homing_wire::outcomes::{Fault, UserOutcome, UserSample, sample_hash};
@@ -536,4 +537,95 @@ fn each_objection_is_one_finding_and_notes_change_no_answer() {
         [Cause::Note, Cause::Transient, Cause::Note]
     );
     assert_eq!(verdict.summary, "Yes");
+}
+
+#[test]
+fn closed_accounts_page_neither_late_at_night_nor_after_an_upgrade() {
+    let night = situation("closed accounts at night").stage();
+    let mut model = Model::before(&night);
+    for _ in 0..3 {
+        assert_eq!(model.run(&night, 1000).summary, "Yes");
+    }
+    model.upgrade();
+    assert_eq!(model.run(&night, 60).summary, "Yes");
+}
+
+#[test]
+fn an_emptied_passdb_pages_all_night_and_after_an_upgrade() {
+    let emptied = situation("backend has lost its users").stage();
+    let mut model = Model::before(&emptied);
+    assert_eq!(model.run(&emptied, 2000).answer, Answer::Partly);
+    model.upgrade();
+    assert_eq!(model.run(&emptied, 60).answer, Answer::Partly);
+}
+
+/// A proxy through which five users have logged in at the first backend, in second 1 and from one address.
+fn after_five_logins() -> Outcomes {
+    let outcomes = Outcomes::default();
+    for user in 0..5 {
+        outcomes.record_login(login(user, backend(0)), HOME, at(1));
+    }
+    outcomes
+}
+
+#[test]
+fn only_a_recent_login_is_a_success_for_health() {
+    let outcomes = after_five_logins();
+    let delivery = Attempt {
+        protocol: "lmtp",
+        ..login(0, backend(0))
+    };
+    outcomes.record(delivery, UserOutcome::Served, at(20));
+    assert!(outcomes.user_logins(backend(0), at(20)).has_success);
+    assert!(!outcomes.user_logins(backend(0), at(21)).has_success);
+    assert!(!outcomes.user_logins(backend(1), at(20)).has_success);
+}
+
+#[test]
+fn rejected_users_count_for_health_unless_they_are_strangers_or_closed() {
+    let outcomes = after_five_logins();
+    let failing = |second| outcomes.user_logins(backend(0), at(second)).failing.len();
+    let reject_four = |client, second| {
+        for user in 0..4 {
+            outcomes.record_rejected_login(login(user, backend(0)), client, at(second));
+        }
+        failing(second)
+    };
+    assert_eq!(reject_four(ELSEWHERE, 2), 0);
+    assert_eq!(reject_four(HOME, 3), 3);
+    assert_eq!([failing(52), failing(53)], [3, 0]);
+    assert_eq!(reject_four(HOME, 60), 3);
+    outcomes.record_login(login(4, backend(0)), HOME, at(61));
+    assert_eq!(failing(61), 0);
+    assert_eq!(reject_four(HOME, 100), 0);
+    outcomes.record_login(login(0, backend(0)), HOME, at(101));
+    assert_eq!(
+        reject_four(HOME, 102),
+        1,
+        "a login makes its user count again"
+    );
+    assert_eq!(reject_four(HOME, 702), 0);
+    assert_eq!(outcomes.failing_users(backend(0), at(702)).len(), 1);
+}
+
+#[test]
+fn only_faults_of_the_backend_at_a_port_in_use_count_for_health() {
+    for (fault, protocol, client, expected) in [
+        (Fault::BackendTls, "imap", Some(HOME), 1),
+        (Fault::BackendError, "imap", Some(HOME), 1),
+        (Fault::BackendTls, "imap", Some(ELSEWHERE), 0),
+        (Fault::BackendTls, "lmtp", None, 0),
+        (Fault::BackendUnreachable, "pop3", Some(HOME), 0),
+        (Fault::Slow, "imap", Some(HOME), 0),
+        (Fault::Ring, "imap", Some(HOME), 0),
+    ] {
+        let outcomes = after_five_logins();
+        let attempt = Attempt {
+            protocol,
+            ..login(0, backend(0))
+        };
+        outcomes.record_failure(attempt, client, fault, TableEntry::Own, at(2));
+        let failing = outcomes.user_logins(backend(0), at(3)).failing;
+        assert_eq!(failing.len(), expected, "{fault:?}, {protocol}, {client:?}");
+    }
 }

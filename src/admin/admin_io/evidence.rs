@@ -56,6 +56,7 @@ pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
         outcomes: outcomes.rows(clock::mono()),
         earlier_outcomes: outcomes.earlier_rows(clock::mono()),
         rejected_logins: outcomes.rejected_logins(clock::mono()),
+        quiet_backends: outcomes.quiet_backends(clock::mono()),
         pauses: verdict.map_or_else(Vec::new, |verdict| verdict.pauses.clone()),
         knows_clients: !outcomes.clients.is_empty(),
         checked_protocols: config

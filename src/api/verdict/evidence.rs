@@ -126,6 +126,9 @@ pub struct ProxyEvidence {
     /// The latest rejections of known clients, at backends where this proxy serves nobody.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub rejected_logins: Vec<RejectedLogin>,
+    /// The milliseconds since the last login, for each backend that has had none lately. They never expire.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub quiet_backends: Vec<(BackendId, u64)>,
     /// The pauses in the proxy's current verdict. Empty if nobody monitors the tier there.
     pub pauses: Vec<Pause>,
     /// Somebody has logged in since the last start, so the proxy can tell known clients from new ones.
@@ -195,6 +198,7 @@ impl ProxyEvidence {
         keep_within(&mut self.earlier_outcomes, MAX_ROW_BYTES / 16, &mut room);
         self.drop_refuted_rejections();
         keep_within(&mut self.rejected_logins, room / 2, &mut room);
+        keep_within(&mut self.quiet_backends, room / 4, &mut room);
         self.thin_outcomes(&troubled);
         keep_within(&mut self.outcomes, room, &mut room);
         keep_within(&mut self.pauses, room, &mut room);

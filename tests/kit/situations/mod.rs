@@ -986,6 +986,26 @@ pub static SITUATIONS: &[Situation] = &[
         stage.users.protocols = &["lmtp"];
         stage.incident = |moment| moment.reject(20, 20, true);
     }),
+    harmless("closed accounts, while one proxy serves others", |stage| {
+        stage.users.fate = |visit| (visit.proxy == 0).then_some(Served);
+        stage.incident = |moment| moment.reject(7, 7, true);
+    }),
+    harmless("closed accounts at night", |stage| {
+        stage.history = &[("closed accounts, while one proxy serves others", 30)];
+        stage.users.fate = |_| None;
+        stage.incident = |moment| moment.reject(7, 7, true);
+    }),
+    fault(
+        "backend with closed accounts has lost its users",
+        Partly,
+        Cause::LoginsRejected,
+        Backend(1),
+        |stage| {
+            stage.history = &[("closed accounts, while one proxy serves others", 30)];
+            stage.users.fate = |visit| (visit.backend != 1).then_some(Served);
+            stage.incident = |moment| moment.reject(13, 13, true);
+        },
+    ),
     harmless("users restored, and traffic dips", |stage| {
         stage.history = &[("backend has lost its users", 30), ("healthy", 2)];
         stage.users.fate = |_| None;

@@ -142,7 +142,7 @@ impl Moment<'_> {
         let turn = self.second * 3 + self.proxy as u64;
         let client = IpAddr::from([203, 0, 113, 10 + (turn % addresses) as u8]);
         let attempt = Attempt {
-            user: (turn % users) as u32,
+            user: 1 + (turn % users) as u32,
             backend: Some(backend(1)),
             protocol: "imap",
         };
@@ -340,12 +340,17 @@ impl Model {
             }
         }
         if stage.is_upgraded {
-            model.logs = model.logs.each_ref().map(upgraded);
+            model.upgrade();
         }
         for &(name, seconds) in stage.history {
             model.run(&super::situation(name).stage(), seconds);
         }
         model
+    }
+
+    /// Upgrades all proxies.
+    pub fn upgrade(&mut self) {
+        self.logs = self.logs.each_ref().map(upgraded);
     }
 
     /// Lets the clients come for `seconds`, and then asks for the verdict.
@@ -447,6 +452,7 @@ impl Model {
                 outcomes: self.logs[index].rows(Mono(self.now * Mono::SECOND)),
                 earlier_outcomes: self.logs[index].earlier_rows(Mono(self.now * Mono::SECOND)),
                 rejected_logins: self.logs[index].rejected_logins(Mono(self.now * Mono::SECOND)),
+                quiet_backends: self.logs[index].quiet_backends(Mono(self.now * Mono::SECOND)),
                 knows_clients: !self.logs[index].clients.is_empty(),
                 proven_services: self.logs[index].proven_services(),
                 ..state.clone()
