@@ -268,13 +268,7 @@ fn the_evidence_of_a_thousand_backends_fits_the_ring_and_keeps_the_one_that_fail
             );
         }
     }
-    let backends = (0..1000).map(|index| BackendEvidence {
-        id: id(index),
-        usage: BackendUse::InUse,
-        users: 20_000,
-        check: CheckResult::Passes,
-        exception: None,
-    });
+    let backends = (0..1000).map(|index| BackendEvidence::healthy(id(index), 20_000));
     let evidence = ProxyEvidence {
         outcomes: log.rows(at(2)),
         backends: backends.collect(),
@@ -306,6 +300,7 @@ fn the_evidence_of_a_thousand_backends_fits_the_ring_and_keeps_the_one_that_fail
             protocols: Vec::new(),
             other_logins_pass: false,
             is_after_login: false,
+            is_rejected: false,
         };
         previous = judge(&tier, previous.as_ref());
     }
@@ -435,11 +430,8 @@ fn each_exception_to_the_recovery_is_named_with_its_remedy() {
     ] {
         let mut evidence = ProxyEvidence::default();
         evidence.backends.push(BackendEvidence {
-            id: backend(0),
-            usage: BackendUse::InUse,
-            users: 1,
-            check: CheckResult::Passes,
             exception: Some(exception),
+            ..BackendEvidence::healthy(backend(0), 1)
         });
         let mut tier = TierEvidence::default();
         tier.proxies.push((proxy(0), evidence));
@@ -628,4 +620,53 @@ fn only_faults_of_the_backend_at_a_port_in_use_count_for_health() {
         let failing = outcomes.user_logins(backend(0), at(3)).failing;
         assert_eq!(failing.len(), expected, "{fault:?}, {protocol}, {client:?}");
     }
+}
+
+#[test]
+fn only_a_check_that_has_begun_to_fail_since_a_return_pages_at_once() {
+    for name in ["dead backend, idle", "wrong CA at one proxy, idle"] {
+        for (up_for, exception, answer) in [
+            (5, None, Answer::AtRisk),
+            (40, None, Answer::Partly),
+            (5, Some(RecoveryException::HeldUp), Answer::Partly),
+        ] {
+            let mut stage = situation(name).stage();
+            for backend in stage
+                .proxies
+                .iter_mut()
+                .flat_map(|proxy| &mut proxy.backends)
+            {
+                backend.up_for = Some(up_for);
+                backend.exception = exception;
+            }
+            let verdict = Model::before(&stage).run(&stage, 30);
+            assert_eq!(verdict.answer, answer, "{name}, {up_for}, {exception:?}");
+        }
+    }
+}
+
+#[test]
+fn one_proxy_suffices_to_say_that_a_backend_was_fenced_and_why() {
+    let mut stage = situation("backend failed over").stage();
+    stage.proxies[2].backends[1].fenced_for = Some("storage: INBOX does not open".to_owned());
+    let verdict = Model::before(&stage).run(&stage, 30);
+    assert_eq!(
+        (verdict.answer, verdict.findings.len()),
+        (Answer::AtRisk, 1)
+    );
+    assert_eq!(
+        verdict.findings[0].text,
+        "Homing has fenced and taken backend 192.0.2.2 out of service: storage: INBOX does not open"
+    );
+}
+
+#[test]
+fn the_evidence_of_1_2_0_is_read() {
+    let json = r#"{
+        "rejected_logins": [{"backend": "192.0.2.1", "user": 7, "network": "203.0.113.1", "age": 3}],
+        "backends": [{"id": "192.0.2.1", "usage": "in_use", "users": 1, "check": {"fails":
+            {"since": 1, "why": "", "is_full": false, "protocols": [], "other_logins_pass": false}}}]
+    }"#;
+    let evidence: ProxyEvidence = serde_json::from_str(json).unwrap();
+    assert_eq!(evidence.rejected_logins[0].rejected_for_ms, 0);
 }

@@ -666,6 +666,7 @@ pub static SITUATIONS: &[Situation] = &[
                     protocols: vec!["lmtp".to_owned()],
                     other_logins_pass: true,
                     is_after_login: false,
+                    is_rejected: false,
                 }
             });
         },
@@ -941,6 +942,28 @@ pub static SITUATIONS: &[Situation] = &[
         Cause::ChecksFail,
         AllBackends,
         |stage| (0..3).for_each(|backend| stage.fail_checks(backend, BackendUse::InUse, false)),
+    ),
+    fault(
+        "the check's account expires at night, and two users mistype",
+        AtRisk,
+        Cause::ChecksFail,
+        AllBackends,
+        |stage| {
+            stage.users.fate = |_| None;
+            stage.incident = |moment| moment.reject(2, 2, true);
+            (0..3).for_each(|backend| stage.reject_check(backend));
+        },
+    ),
+    fault(
+        "the check and the users of a webmail are rejected",
+        Partly,
+        Cause::ChecksFail,
+        Backend(1),
+        |stage| {
+            stage.users.fate = |visit| (visit.backend != 1).then_some(Served);
+            stage.incident = |moment| moment.reject(3, 1, true);
+            stage.reject_check(1);
+        },
     ),
     harmless("drained backend is unmounted", |stage| {
         stage.lose_storage(1, BackendUse::Unused);

@@ -155,13 +155,7 @@ impl Moment<'_> {
 
 impl Stage {
     pub fn healthy() -> Stage {
-        let backends = (0..3).map(|index| BackendEvidence {
-            id: backend(index),
-            usage: BackendUse::InUse,
-            users: 20,
-            check: CheckResult::Passes,
-            exception: None,
-        });
+        let backends = (0..3).map(|index| BackendEvidence::healthy(backend(index), 20));
         let proxy = ProxyEvidence {
             backends: backends.collect(),
             checked_protocols: ["imap".to_owned()].into(),
@@ -228,6 +222,7 @@ impl Stage {
                 protocols: vec!["imap".to_owned()],
                 other_logins_pass: false,
                 is_after_login: false,
+                is_rejected: false,
             };
         });
     }
@@ -238,6 +233,16 @@ impl Stage {
         self.each_proxy(|proxy| {
             if let CheckResult::Fails { is_after_login, .. } = &mut proxy.backends[backend].check {
                 *is_after_login = true;
+            }
+        });
+    }
+
+    /// The backend rejects the password of its check.
+    pub fn reject_check(&mut self, backend: usize) {
+        self.fail_checks(backend, BackendUse::InUse, false);
+        self.each_proxy(|proxy| {
+            if let CheckResult::Fails { is_rejected, .. } = &mut proxy.backends[backend].check {
+                *is_rejected = true;
             }
         });
     }
@@ -457,6 +462,10 @@ impl Model {
                 proven_services: self.logs[index].proven_services(),
                 ..state.clone()
             };
+            for backend in &mut evidence.backends {
+                backend.failing_users =
+                    self.logs[index].failing_users(backend.id, Mono(self.now * Mono::SECOND));
+            }
             let faults = self.logs[index]
                 .listener_faults
                 .lock()
