@@ -23,7 +23,9 @@ impl Worker {
                 until,
                 is_relapse,
             } => self.run_fence_command(backend, until, is_relapse),
-            Step::Fenced { .. } => {}
+            Step::Fenced { backend, began } => {
+                self.setup.mail.fenced_backends.record(backend, began)
+            }
             Step::KillFence => self.kill_fence_command(),
         }
     }
