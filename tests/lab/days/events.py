@@ -1,19 +1,18 @@
-"""The events, in the order in which they happen. Each undoes what it has changed, also when it fails.
+"""The events, in the order in which they happen. Each ends its own fault, or leaves that to `Site.repair`.
 
 Homing's own view of its checks only tells an event when its fault has lasted long enough. judge.py decides.
 """
 
-import contextlib
 import ssl
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
 import crowd
 from hosts import MAIL_MOUNT, Backend, expect, wait_for
 from judge import Event, Page, Whose
-from production import CONFIG, PASSDB, TRUST_AS_LOGINS_DO, Site, block
+from production import CONFIG, PASSDB, QUIET, TRUST_AS_LOGINS_DO, Site, block
 
 NOBODY, BACKEND, EVERYBODY = Whose
 # Seconds in which the fence command would follow a majority's vote. It takes about two.
@@ -37,17 +36,6 @@ def outlast_check(site: Site, backend: Backend, check: str) -> None:
     """Returns when a failover because of this check would have begun."""
     wait_for_majority(site, backend, check, "down")
     time.sleep(TIME_TO_ACT)
-
-
-@contextlib.contextmanager
-def without_accounts(backend: Backend, names: set[str]) -> Iterator[None]:
-    accounts = backend.path(PASSDB).read_text()
-    kept = (line for line in accounts.splitlines(keepends=True) if line.partition(":")[0] not in names)
-    backend.write(PASSDB, "".join(kept))
-    try:
-        yield
-    finally:
-        backend.write(PASSDB, accounts)
 
 
 @event()
@@ -98,11 +86,14 @@ def process_limit(site: Site, backend: Backend) -> None:
 @event(backend=1)
 def expired_account(site: Site, backend: Backend) -> None:
     """The storage check's account expires, and one backend learns that first."""
-    with without_accounts(backend, {"health@example.org"}):
+    backend.edit(PASSDB, "health@", "expired@")
+    try:
         outlast_check(site, backend, "storage")
         for proxy in site.proxies:
             advice = proxy.attempt("homing status --check --json").stdout
             expect("backend disable" not in advice, f"the status advises to disable a backend: {advice}")
+    finally:
+        backend.edit(PASSDB, "expired@", "health@")
 
 
 @event(backend=0, sessions_end=BACKEND)
@@ -120,9 +111,9 @@ def distrusted_certificate(site: Site, backend: Backend) -> None:
         site.at_all_proxies(f"{TRUST_AS_LOGINS_DO}; homing reload")
 
 
-@event(backend=1, page=Page.MAY)
+@event(backend=1)
 def backup(site: Site, backend: Backend) -> None:
-    """A backup stalls a mount again and again. Logins that take over 5 s may page."""
+    """A backup stalls a mount again and again."""
     residents = [user for user in site.users if user.name in site.residents(backend)]
     for seconds in (3, 14, 14, 14):
         with backend.stalled_mount():
@@ -154,6 +145,14 @@ def drained_reboot(site: Site, backend: Backend) -> None:
     site.admin.run(f"homing backend enable {backend.address}")
 
 
+@event(backend=1, sessions_end=EVERYBODY, logins_fail=EVERYBODY, page=Page.MUST)
+def shared_outage(site: Site, backend: Backend) -> None:
+    """The backends' rack loses its power, and they return one by one."""
+    for host in site.backends:
+        host.crash()
+    return_one_by_one(site, backend)
+
+
 @event()
 def upgrades(site: Site, _backend: Backend) -> None:
     """The package is installed again at each proxy. That replaces the processes that are a year old."""
@@ -164,7 +163,8 @@ def upgrades(site: Site, _backend: Backend) -> None:
         wait_for("three proxies that serve", lambda: site.admin.run("homing proxy list").count(" serving ") == 3)
 
 
-@event(backend=1, sessions_end=EVERYBODY, logins_fail=EVERYBODY, users_move=EVERYBODY, page=Page.MUST)
+# The saved state may be older than the last moves.
+@event(backend=0, sessions_end=EVERYBODY, logins_fail=EVERYBODY, users_move=EVERYBODY, page=Page.MUST)
 def power_cut(site: Site, backend: Backend) -> None:
     """Proxies and backends lose their power. The proxies are back first, and the backends follow one by one."""
     for host in site.backends:
@@ -185,7 +185,7 @@ def return_one_by_one(site: Site, last: Backend) -> None:
 
 
 def expect_failover(site: Site, backend: Backend) -> None:
-    """The backend's users must move, but only once it was off. It must then boot without an operator."""
+    """The backend's users must move, but only once it was off. It must then return by itself, without a page."""
     power_cuts = backend.power_cuts
 
     def have_moved() -> bool:
@@ -197,7 +197,16 @@ def expect_failover(site: Site, backend: Backend) -> None:
     expect(backend.has_power, "the fence command has left the host off")
     shown = site.admin.run("homing backend health --wide")
     expect("down by health, and fenced: " in shown, f"the fence is not shown: {shown}")
-    wait_for("the backend's boot", lambda: backend.is_running)
+    site.wait_until_served()
+
+    def is_back() -> bool:
+        is_sound = backend.is_running and site.is_sound()
+        for proxy in site.proxies:
+            status = proxy.status()
+            expect(status.returncode in QUIET, f"every user is served, and the status pages: {status.stdout}")
+        return is_sound
+
+    wait_for("the backend's return", is_back)
 
 
 @event(backend=0, sessions_end=BACKEND, logins_fail=BACKEND, users_move=BACKEND, page=Page.MAY, fences=True)

@@ -12,7 +12,7 @@ from pathlib import Path
 import controllers
 import crowd
 from clients import MTA, Sender, User, repeat
-from hosts import MAIL_MOUNT, Backend, Host, Proxy, wait_for
+from hosts import MAIL_MOUNT, Backend, Failure, Host, Proxy, wait_for
 from judge import Journal, Seen
 
 sys.path.append(str(Path(__file__).resolve().parent.parent))
@@ -44,6 +44,7 @@ class Site:
         self._next_proxy = itertools.cycle(self.proxies)
         self._unknown_in_a_row = 0
         self._alerts: set[tuple[str, str]] = set()
+        self._lost_mail: set[tuple[str, str]] = set()
 
     def open(self) -> None:
         self.balancer.route("local", "198.51.100.0/24", "dev", "lo")
@@ -158,7 +159,7 @@ class Site:
     def settle(self) -> None:
         """Waits until the tier is sound, every user is served, and each mail so far is in its mailbox."""
         began = time.monotonic()
-        accepted = set(self.sender.accepted)
+        accepted = set(self.sender.accepted) - self._lost_mail
         wait_for("a sound tier", self.is_sound)
         self.wait_until_served(began)
 
@@ -166,7 +167,13 @@ class Site:
             self.mta.run("postqueue -f")
             return accepted <= self.sender.stored()
 
-        wait_for("every accepted mail in its mailbox", has_all_mail)
+        try:
+            wait_for("every accepted mail in its mailbox", has_all_mail)
+        except Failure as failure:
+            # A lost mail fails only one event.
+            missing = accepted - self.sender.stored()
+            self._lost_mail |= missing
+            raise Failure(f"{failure}: {sorted(missing)}") from failure
 
     def repair(self) -> None:
         """What an operator does after a failed event."""
