@@ -1,6 +1,6 @@
 """The events, in the order in which they happen. Each ends its own fault, or leaves that to `Site.repair`.
 
-Homing's own view of its checks only tells an event when its fault has lasted long enough. judge.py decides.
+Homing's own view of its checks tells an event when its fault has lasted long enough. It never excuses any harm.
 """
 
 import ssl
@@ -115,12 +115,15 @@ def distrusted_certificate(site: Site, backend: Backend) -> None:
 def backup(site: Site, backend: Backend) -> None:
     """A backup stalls a mount again and again."""
     residents = [user for user in site.users if user.name in site.residents(backend)]
-    for seconds in (3, 14, 14, 14):
+    for seconds in (3, 14, 14):
         with backend.stalled_mount():
             began = time.monotonic()
             time.sleep(seconds)
             expect(not any(user.is_served_since(began) for user in residents), "the mount does not stall")
-        time.sleep(1)
+            errors = [error for proxy in site.proxies if (error := proxy.check(backend, "storage").get("error"))]
+        # A real backup lasts for hours. If single probes fail, three in a row will fail too.
+        expect(not errors, f"a stall of {seconds} s fails the storage check: {errors}")
+        time.sleep(3)
 
 
 @event(backend=1, sessions_end=BACKEND, page=Page.MAY)

@@ -57,6 +57,8 @@ class Site:
         self._age_proxies()
         wait_for("a sound tier", self.is_sound)
         self.place_users()
+        # HAProxy takes two checks, 2 s apart, to use a proxy again.
+        time.sleep(5)
         for user in self.users:
             user.start()
             time.sleep(0.3)
@@ -64,6 +66,8 @@ class Site:
         repeat(self.journal, self._watch_status, 1)
         repeat(self.journal, self._watch_alerts, 5)
         self.wait_until_served()
+        # No event has caused what was seen so far.
+        self.journal.take()
 
     def _prepare_backend(self, backend: Backend) -> None:
         names = [user.name for user in self.users] + crowd.NAMES
@@ -97,8 +101,8 @@ class Site:
         for proxy in self.proxies:
             with proxy.path("/opt/clock-offsets").open("r+b") as offsets:
                 offsets.write(struct.pack("qq", -YEAR, YEAR))
-        # HAProxy takes two checks, 2 s apart, to use a proxy again.
-        time.sleep(8)
+        has_noticed = "journalctl -u homing | grep -q 'the lease has expired'"
+        wait_for("the end of the lease", lambda: self.admin.attempt(has_noticed).returncode == 0)
 
     def _watch_status(self) -> None:
         """Pages as docs/operate/monitoring.md says: on 2, and on 3 from all proxies."""
