@@ -122,6 +122,13 @@ class Site:
                 self._alerts.add(key)
                 self.journal.note(Seen.PAGE, "Prometheus", alert["labels"])
 
+    def note_panics(self) -> None:
+        """Those since the last call. A debug build survives some that would abort the packages' program."""
+        for proxy in self.proxies:
+            for line in proxy.run("journalctl -u homing -o cat --cursor-file=/run/last-read").splitlines():
+                if "panicked" in line:
+                    self.journal.note(Seen.FAULT, proxy.address, line)
+
     def at_all_proxies(self, script: str) -> None:
         for proxy in self.proxies:
             proxy.run(script)

@@ -32,6 +32,7 @@ def live_through(site: Site, event: Event) -> bool:
             site.wait_until_served()
     except FAILURES as failure:
         site.journal.note(Seen.FAULT, event.name, failure)
+    site.note_panics()
     observations = site.journal.take()
     lines = (f"{seen.clock} {seen.kind.name} {seen.subject}: {seen.detail}\n" for seen in observations)
     (LOGS / f"{event.name}.log").write_text("".join(lines))
