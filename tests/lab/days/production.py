@@ -12,7 +12,7 @@ from pathlib import Path
 import controllers
 import crowd
 from clients import MTA, Sender, User, repeat
-from hosts import MAIL_MOUNT, Backend, Host, Proxy, wait_for
+from hosts import MAIL_MOUNT, Backend, Failure, Host, Proxy, wait_for
 from judge import Journal, Seen
 
 sys.path.append(str(Path(__file__).resolve().parent.parent))
@@ -44,6 +44,7 @@ class Site:
         self._next_proxy = itertools.cycle(self.proxies)
         self._unknown_in_a_row = 0
         self._alerts: set[tuple[str, str]] = set()
+        self._lost_mail: set[tuple[str, str]] = set()
 
     def open(self) -> None:
         self.balancer.route("local", "198.51.100.0/24", "dev", "lo")
@@ -56,6 +57,8 @@ class Site:
         self._age_proxies()
         wait_for("a sound tier", self.is_sound)
         self.place_users()
+        # HAProxy takes two checks, 2 s apart, to use a proxy again.
+        time.sleep(5)
         for user in self.users:
             user.start()
             time.sleep(0.3)
@@ -63,6 +66,8 @@ class Site:
         repeat(self.journal, self._watch_status, 1)
         repeat(self.journal, self._watch_alerts, 5)
         self.wait_until_served()
+        # No event has caused what was seen so far.
+        self.journal.take()
 
     def _prepare_backend(self, backend: Backend) -> None:
         names = [user.name for user in self.users] + crowd.NAMES
@@ -96,8 +101,8 @@ class Site:
         for proxy in self.proxies:
             with proxy.path("/opt/clock-offsets").open("r+b") as offsets:
                 offsets.write(struct.pack("qq", -YEAR, YEAR))
-        # HAProxy takes two checks, 2 s apart, to use a proxy again.
-        time.sleep(8)
+        has_noticed = "journalctl -u homing | grep -q 'the lease has expired'"
+        wait_for("the end of the lease", lambda: self.admin.attempt(has_noticed).returncode == 0)
 
     def _watch_status(self) -> None:
         """Pages as docs/operate/monitoring.md says: on 2, and on 3 from all proxies."""
@@ -116,6 +121,13 @@ class Site:
             if alert["state"] == "firing" and alert["labels"]["severity"] == "critical" and key not in self._alerts:
                 self._alerts.add(key)
                 self.journal.note(Seen.PAGE, "Prometheus", alert["labels"])
+
+    def note_panics(self) -> None:
+        """Those since the last call. A debug build survives some that would abort the packages' program."""
+        for proxy in self.proxies:
+            for line in proxy.run("journalctl -u homing -o cat --cursor-file=/run/last-read").splitlines():
+                if "panicked" in line:
+                    self.journal.note(Seen.FAULT, proxy.address, line)
 
     def at_all_proxies(self, script: str) -> None:
         for proxy in self.proxies:
@@ -158,7 +170,7 @@ class Site:
     def settle(self) -> None:
         """Waits until the tier is sound, every user is served, and each mail so far is in its mailbox."""
         began = time.monotonic()
-        accepted = set(self.sender.accepted)
+        accepted = set(self.sender.accepted) - self._lost_mail
         wait_for("a sound tier", self.is_sound)
         self.wait_until_served(began)
 
@@ -166,7 +178,13 @@ class Site:
             self.mta.run("postqueue -f")
             return accepted <= self.sender.stored()
 
-        wait_for("every accepted mail in its mailbox", has_all_mail)
+        try:
+            wait_for("every accepted mail in its mailbox", has_all_mail)
+        except Failure as failure:
+            # A lost mail fails only one event.
+            missing = accepted - self.sender.stored()
+            self._lost_mail |= missing
+            raise Failure(f"{failure}: {sorted(missing)}") from failure
 
     def repair(self) -> None:
         """What an operator does after a failed event."""
