@@ -356,7 +356,9 @@ impl Line {
     }
 }
 
-const WORDS: [&str; 15] = [
+const WORDS: [&str; 17] = [
+    "LOGINS",
+    "FENCE-DELAY",
     "HOMING-HEALTH",
     "VOTE",
     "ALIVE",

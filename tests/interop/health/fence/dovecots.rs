@@ -228,7 +228,7 @@ fn a_backend_that_rejects_the_check_is_fenced_only_when_it_rejects_users_too() {
     fs::write(&password, format!("{}\n", builder.site().password)).unwrap();
     let commands = Commands::install(builder.site());
     let check = format!(
-        "[[health_check]]\nname = 'login'\nprotocol = 'imap'\nport = {}\ninterval = '2 s'\ntimeout = '20 s'\n\
+        "[[health_check]]\nname = 'login'\nprotocol = 'imap'\nport = {}\ninterval = '5 s'\ntimeout = '5 s'\n\
          user = 'probe'\npassword_file = {password:?}\n",
         PORTS.imap
     );
