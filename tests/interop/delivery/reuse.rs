@@ -97,11 +97,8 @@ fn deliver_as_new_client(mta: &mut PlainClient, number: u16, storage: &Path) -> 
         "354",
     );
     mta.ask("\r\nhello\r\n.\r\n", "250 ");
-    let copies = Vec::from_iter(
-        fs::read_dir(storage.join(format!("user{number}/new")))
-            .unwrap()
-            .flatten(),
-    );
+    let list = |part| fs::read_dir(storage.join(format!("user{number}/{part}"))).unwrap();
+    let copies = Vec::from_iter(list("new").chain(list("cur")).flatten());
     assert_eq!(copies.len(), 1);
     let text = fs::read_to_string(copies[0].path()).unwrap();
     assert_eq!(text.matches(&format!("([{address}])")).count(), 2, "{text}");
