@@ -147,7 +147,8 @@ impl Client {
             // The dialogue has not begun, so this is the end of the client or of the service.
             State::Handshake { is_first: true, .. } => self.close_socket(env.io),
             _ => {
-                (self.context.now, self.context.wall) = (since(env.now), clock::real().0);
+                self.context.now = since(env.now);
+                self.context.wall = clock::real().0;
                 self.dialogue.handle(event, &mut self.context);
             }
         }
@@ -165,7 +166,8 @@ impl Client {
                 self.shake_hands(&bytes, env);
             }
             (driver::Event::Received(_), State::Open) if !stream.has_tls() => {
-                (self.context.now, self.context.wall) = (since(env.now), clock::real().0);
+                self.context.now = since(env.now);
+                self.context.wall = clock::real().0;
                 let event = Event::Received(Peer::Client, env.io.received());
                 self.dialogue.handle(event, &mut self.context);
             }

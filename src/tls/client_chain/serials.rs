@@ -7,7 +7,7 @@ use std::ops::Range;
 #[derive(Debug)]
 pub(super) struct Serials {
     bytes: Vec<u8>,
-    /// The place of each number in `bytes`, in the order of the numbers.
+    /// The range of each serial number in `bytes`, sorted by serial number.
     index: Vec<Range<u32>>,
 }
 
