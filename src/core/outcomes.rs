@@ -24,6 +24,8 @@ const BACKEND_PAUSE: u64 = 900 * Mono::SECOND;
 const PROXY_PAUSE: u64 = 60 * Mono::SECOND;
 /// A fault is over when this many users are served for each one who fails. Some mailbox is always broken.
 const SERVED_PER_FAILURE: u64 = 50;
+/// The protocol of deliveries. All other outcomes at a backend are those of logins.
+const DELIVERY: &str = "lmtp";
 
 impl Reason {
     /// What the failure counts as in the verdict. `None`: the client has caused it, or an operator has wanted it.
@@ -144,9 +146,15 @@ struct ServiceLog {
     /// The newest first.
     slices: VecDeque<Slice>,
     faults: BTreeMap<Fault, Streak>,
+    /// The samples cannot tell this: they may leave the last user out.
+    last_success: Option<Mono>,
 }
 
 impl ServiceLog {
+    fn last_login(&self) -> Option<Mono> {
+        self.last_success.filter(|_| self.protocol != DELIVERY)
+    }
+
     fn add(&mut self, user: u32, outcome: UserOutcome, now: Mono) -> SampleGate {
         let latest = self
             .slices
@@ -273,6 +281,8 @@ impl ServiceLog {
 #[derive(Clone, Debug, Default)]
 pub struct OutcomeLog {
     backends: BTreeMap<Option<BackendId>, Vec<ServiceLog>>,
+    /// The last logins at backends that were forgotten as idle, and those before an upgrade.
+    earlier_logins: BTreeMap<BackendId, Mono>,
 }
 
 impl OutcomeLog {
@@ -289,6 +299,8 @@ impl OutcomeLog {
                 .entry(fault)
                 .or_insert(Streak::new(now))
                 .extend(now, pause);
+        } else {
+            service.last_success = Some(now);
         }
         gate
     }
@@ -309,6 +321,7 @@ impl OutcomeLog {
             protocol: protocol.to_owned(),
             slices: VecDeque::new(),
             faults: BTreeMap::new(),
+            last_success: None,
         });
         services.last_mut()
     }
@@ -318,12 +331,60 @@ impl OutcomeLog {
         backends.flat_map(|(backend, services)| services.iter().map(|service| (*backend, service)))
     }
 
-    /// Forgets the backends that nobody has used for long.
+    /// Forgets the backends that nobody has used for long, except for the time of their last login.
     pub fn forget_idle(&mut self, now: Mono) {
+        for (backend, at) in self.last_logins() {
+            self.keep_last_login(backend, at);
+        }
         let is_recent = |slice: &Slice| now.since(slice.gate.until) < BACKEND_PAUSE;
         let is_in_use = |service: &ServiceLog| service.slices.front().is_none_or(is_recent);
         self.backends
             .retain(|_, services| services.iter().any(is_in_use));
+    }
+
+    /// Forgets the failures at a backend, and keeps its successes.
+    pub fn forget_failures(&mut self, backend: BackendId) {
+        for service in self.backends.get_mut(&Some(backend)).into_iter().flatten() {
+            service.faults.clear();
+            service
+                .slices
+                .retain(|slice| slice.outcome == UserOutcome::Served);
+        }
+    }
+
+    /// Whether the log has a success at this backend in this protocol.
+    pub fn has_served(&self, backend: BackendId, protocol: &str) -> bool {
+        let mut services = self.backends.get(&Some(backend)).into_iter().flatten();
+        services.any(|service| service.protocol == protocol && service.last_success.is_some())
+    }
+
+    /// When a mail client has last logged in at a backend, however long ago. Deliveries and lookups do not count.
+    pub fn last_login(&self, backend: BackendId) -> Option<Mono> {
+        let services = self.backends.get(&Some(backend)).into_iter().flatten();
+        let earlier = self.earlier_logins.get(&backend).copied();
+        services
+            .filter_map(ServiceLog::last_login)
+            .chain(earlier)
+            .max()
+    }
+
+    /// [`OutcomeLog::last_login`] of each backend that has one.
+    pub fn last_logins(&self) -> BTreeMap<BackendId, Mono> {
+        let backends = self
+            .backends
+            .keys()
+            .flatten()
+            .chain(self.earlier_logins.keys());
+        backends
+            .filter_map(|&backend| Some((backend, self.last_login(backend)?)))
+            .collect()
+    }
+
+    /// Keeps the time of a backend's last login for [`OutcomeLog::last_login`], if there is room.
+    pub fn keep_last_login(&mut self, backend: BackendId, at: Mono) {
+        if self.earlier_logins.len() < MAX_BACKENDS || self.earlier_logins.contains_key(&backend) {
+            self.earlier_logins.insert(backend, at);
+        }
     }
 
     /// The outcomes that count at `now`.

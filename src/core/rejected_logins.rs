@@ -1,10 +1,14 @@
 //! The latest logins of known clients that each backend has rejected. They show a passdb that has lost its users.
+//!
+//! The phone of a closed account is rejected too, all night. So each login has the time since which its user has failed.
+//! If another user has logged in at the backend after that time, the fault is the account's.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use homing_wire::health::UserLogins;
 use homing_wire::identity::BackendId;
-use homing_wire::outcomes::{RejectedLogin, SILENT_WINDOW};
+use homing_wire::outcomes::{RejectedLogin, SILENT_WINDOW, WINDOW};
 
 use crate::Mono;
 use crate::outcomes::MAX_BACKENDS;
@@ -12,50 +16,103 @@ use crate::outcomes::MAX_BACKENDS;
 /// This many rejected users, each at another address, are more than a few devices with an old password.
 pub const FEWEST_REJECTED: usize = 5;
 
-#[derive(Debug)]
-struct Entry {
-    user: u32,
-    network: IpAddr,
-    at: Mono,
+/// A failed login from a network where its user has logged in before.
+#[derive(Clone, Copy, Debug)]
+pub struct FailedLogin {
+    /// The hash by which the user is sampled.
+    pub user: u32,
+    /// The client's IPv4 address, or its IPv6 /64.
+    pub network: IpAddr,
+    /// When the login has failed.
+    pub at: Mono,
+    /// The first rejection after the user's last login, or `at` if there was none.
+    pub first: Mono,
 }
 
-/// Up to [`FEWEST_REJECTED`] logins for each backend, the newest first. No two of them share a user or a network, so
-/// an office or a device that retries displaces nobody else.
+impl FailedLogin {
+    /// Whether the user has only begun to fail after the backend's `last_login`, so that the backend may be at fault.
+    pub fn began_after(&self, last_login: Option<Mono>) -> bool {
+        Some(self.first) >= last_login
+    }
+
+    fn age(&self, now: Mono) -> u64 {
+        now.duration_since(self.at).as_secs()
+    }
+}
+
+/// The latest failures at one backend, the newest first.
 #[derive(Debug, Default)]
-pub struct RejectedLogins(BTreeMap<BackendId, Vec<Entry>>);
+struct Latest {
+    /// Up to [`FEWEST_REJECTED`] rejections. No two of them share a user or a network, so an office or a device that
+    /// retries displaces nobody else.
+    rejections: Vec<FailedLogin>,
+    /// Up to [`UserLogins::ENOUGH`] rejections and faults of distinct users. All may come from one webmail server.
+    failures: Vec<FailedLogin>,
+}
+
+/// A few failed logins for each backend.
+#[derive(Debug, Default)]
+pub struct RejectedLogins(BTreeMap<BackendId, Latest>);
 
 impl RejectedLogins {
-    /// Notes that `backend` has rejected the user with this hash.
-    pub fn record(&mut self, backend: BackendId, user: u32, network: IpAddr, now: Mono) {
+    /// Notes that `backend` has rejected a name or a password.
+    pub fn record(&mut self, backend: BackendId, login: FailedLogin) {
+        self.record_fault(backend, login);
+        if let Some(Latest { rejections, .. }) = self.0.get_mut(&backend) {
+            rejections.retain(|other| other.user != login.user && other.network != login.network);
+            rejections.truncate(FEWEST_REJECTED - 1);
+            rejections.insert(0, login);
+        }
+    }
+
+    /// Notes that a login has failed by a fault of `backend`. Only [`RejectedLogins::failing`] returns it.
+    pub fn record_fault(&mut self, backend: BackendId, login: FailedLogin) {
         if self.0.len() >= MAX_BACKENDS && !self.0.contains_key(&backend) {
             return;
         }
-        let entries = self.0.entry(backend).or_default();
-        entries.retain(|entry| entry.user != user && entry.network != network);
-        entries.truncate(FEWEST_REJECTED - 1);
-        entries.insert(
-            0,
-            Entry {
-                user,
-                network,
-                at: now,
-            },
-        );
+        let failures = &mut self.0.entry(backend).or_default().failures;
+        failures.retain(|other| other.user != login.user);
+        failures.truncate(UserLogins::ENOUGH - 1);
+        failures.insert(0, login);
     }
 
-    /// Returns the logins within [`SILENT_WINDOW`], and forgets the others.
+    /// Forgets all logins at a backend.
+    pub fn forget(&mut self, backend: BackendId) {
+        self.0.remove(&backend);
+    }
+
+    /// Up to [`UserLogins::ENOUGH`] logins within [`WINDOW`], of distinct users who began to fail after `last_login`.
+    pub fn failing(
+        &self,
+        backend: BackendId,
+        last_login: Option<Mono>,
+        now: Mono,
+    ) -> Vec<FailedLogin> {
+        let failures = self
+            .0
+            .get(&backend)
+            .into_iter()
+            .flat_map(|latest| &latest.failures);
+        failures
+            .filter(|login| login.age(now) < WINDOW && login.began_after(last_login))
+            .copied()
+            .collect()
+    }
+
+    /// Returns the rejections within [`SILENT_WINDOW`], and forgets older logins.
     pub fn recent(&mut self, now: Mono) -> Vec<RejectedLogin> {
-        let age = |entry: &Entry| now.duration_since(entry.at).as_secs();
+        let is_recent = |login: &FailedLogin| login.age(now) < SILENT_WINDOW;
         let mut logins = Vec::new();
-        self.0.retain(|&backend, entries| {
-            entries.retain(|entry| age(entry) < SILENT_WINDOW);
-            logins.extend(entries.iter().map(|entry| RejectedLogin {
+        self.0.retain(|&backend, latest| {
+            latest.rejections.retain(is_recent);
+            logins.extend(latest.rejections.iter().map(|login| RejectedLogin {
                 backend,
-                user: entry.user,
-                network: entry.network,
-                age: age(entry),
+                user: login.user,
+                network: login.network,
+                age: login.age(now),
+                rejected_for_ms: now.duration_since(login.first).as_millis() as u64,
             }));
-            !entries.is_empty()
+            latest.failures.iter().any(is_recent)
         });
         logins
     }

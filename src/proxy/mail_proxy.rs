@@ -14,6 +14,7 @@ use homing_wire::traffic::NameSpellings;
 use homing_wire::upgrade_state::{Leave, RawSection, SectionWriter, Stage, Transfer};
 
 use crate::auth::penalties::BruteForceWatch;
+use crate::backend::fenced::FencedBackends;
 use crate::backend::kicks::BackendKicks;
 use crate::backend::resets::write_reset_metrics;
 use crate::backend::session_probes::SessionProbes;
@@ -58,6 +59,8 @@ pub struct MailProxy {
     pub(crate) backend_turns: Arc<BackendTurns>,
     /// The way to the thread that kicks users at backends.
     pub backend_kicks: Arc<BackendKicks>,
+    /// The backends that the fence command has stopped.
+    pub fenced_backends: FencedBackends,
 
     /// The results of logins.
     pub counts: Counts,
@@ -95,6 +98,7 @@ impl MailProxy {
             session_probes: SessionProbes::default(),
             backend_turns,
             backend_kicks: Arc::default(),
+            fenced_backends: FencedBackends::default(),
             counts: Counts::default(),
             waiting_logins: Arc::default(),
             routed: Arc::default(),
@@ -199,6 +203,7 @@ impl Transfer for MailProxy {
             test_logins: _,
             backend_turns: _,
             backend_kicks: _,
+            fenced_backends: _,
             traces: _,
             // Counters begin at zero.
             counts: _,

@@ -12,6 +12,7 @@ pub mod permit;
 mod prefetch;
 pub mod proven;
 pub mod recall;
+mod rejected_users;
 
 use std::io;
 use std::net::IpAddr;
@@ -124,6 +125,8 @@ impl UserTable {
         );
         if !Arc::ptr_eq(&self.snapshot.load().backends, &snapshot.backends) {
             learn_names(&snapshot);
+            self.outcomes
+                .follow_backends(&self.snapshot.load().backends, &snapshot.backends);
         }
         self.homes.follow_records(&snapshot);
         self.snapshot.store(Arc::clone(&snapshot));

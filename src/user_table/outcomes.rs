@@ -1,31 +1,40 @@
 //! The outcomes of logins, deliveries and lookups, from all threads.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use crossbeam::utils::CachePadded;
 use homing_core::Mono;
 use homing_core::listener_faults::ListenerFaults;
 use homing_core::outcomes::{Attempt, OutcomeLog, Rejections, SampleGate};
-use homing_core::rejected_logins::RejectedLogins;
+use homing_core::pairs::PairRole;
+use homing_core::rejected_logins::{FailedLogin, RejectedLogins};
+use homing_core::snapshot::BackendView;
 use homing_mail::penalty::network;
+use homing_wire::health::UserLogins;
 use homing_wire::identity::BackendId;
 use homing_wire::outcomes::{
-    Fault, OutcomeRow, RejectedLogin, StoredClients, StoredOnset, StoredProven, UserOutcome,
+    Fault, HOLD, OutcomeRow, QUIET, RejectedLogin, SILENT_WINDOW, StoredClients, StoredLastLogin,
+    StoredOnset, StoredProven, StoredRejectedUser, UserOutcome,
 };
 use homing_wire::upgrade_state::{RawSection, SectionWriter, Stage, Transfer};
 use parking_lot::Mutex;
 
 use crate::clients::KnownClients;
 use crate::proven::{Proven, TableEntry};
+use crate::rejected_users::RejectedUsers;
 
 /// Logs are divided by backend, so that their memory does not grow with the number of threads.
 const SHARDS: usize = 61;
+/// The entries of a list in one frame of an upgrade, which keeps the frame below 64 KB.
+const ENTRIES_PER_FRAME: usize = 2048;
 
 /// What this proxy has lately done for users.
 pub struct Outcomes {
     shards: Box<[CachePadded<Mutex<OutcomeLog>>]>,
     proven: Mutex<Proven>,
     rejected_logins: Mutex<RejectedLogins>,
+    rejected_users: RejectedUsers,
     /// The networks from which users have logged in.
     pub clients: KnownClients,
     /// Clients that were turned away before they named a user.
@@ -40,6 +49,7 @@ impl Default for Outcomes {
             shards: (0..SHARDS).map(|_| CachePadded::default()).collect(),
             proven: Mutex::default(),
             rejected_logins: Mutex::default(),
+            rejected_users: RejectedUsers::default(),
             clients: KnownClients::default(),
             rejections: Mutex::default(),
             listener_faults: Mutex::default(),
@@ -53,6 +63,14 @@ impl Outcomes {
         self.shard(attempt.backend)
             .lock()
             .record(attempt, outcome, now)
+    }
+
+    /// Records a mail client's login that the backend has accepted.
+    #[inline]
+    pub fn record_login(&self, attempt: Attempt, client: IpAddr, now: Mono) {
+        self.record(attempt, UserOutcome::Served, now);
+        self.clients.remember(attempt.user, client);
+        self.rejected_users.forget(attempt.user);
     }
 
     /// Records a failure, with how much is known of its user.
@@ -72,6 +90,7 @@ impl Outcomes {
                 if !entry.hides_name(attempt)
                     && self.clients.knows_user_at(attempt.user, client) =>
             {
+                self.record_backend_fault(attempt, client, fault, now);
                 UserOutcome::Failed(fault)
             }
             _ if !exists => UserOutcome::FailedUnproven(fault),
@@ -81,20 +100,143 @@ impl Outcomes {
         self.record(attempt, outcome, now);
     }
 
+    /// Notes a known client's login for [`Outcomes::user_logins`], if the `fault` is its backend's.
+    fn record_backend_fault(&self, attempt: Attempt, client: IpAddr, fault: Fault, now: Mono) {
+        let is_of_backend = matches!(
+            fault,
+            Fault::BackendTls | Fault::BackendUnreachable | Fault::BackendError
+        );
+        let Some(backend) = attempt.backend.filter(|_| is_of_backend) else {
+            return;
+        };
+        let login = FailedLogin {
+            user: attempt.user,
+            network: network(client),
+            at: now,
+            first: self
+                .rejected_users
+                .first_rejection(attempt.user)
+                .unwrap_or(now),
+        };
+        // A port that has never served anybody may be closed on purpose.
+        if self.has_served(backend, attempt.protocol) && login.began_after(self.last_login(backend))
+        {
+            self.rejected_logins.lock().record_fault(backend, login);
+        }
+    }
+
+    fn has_served(&self, backend: BackendId, protocol: &str) -> bool {
+        let is_in_log = self
+            .shard(Some(backend))
+            .lock()
+            .has_served(backend, protocol);
+        is_in_log
+            || self
+                .proven
+                .lock()
+                .services
+                .contains(&(backend, protocol.to_owned()))
+    }
+
     /// Records that a backend has rejected a name or password, unless the `client` may be a stranger.
+    ///
+    /// A user who was rejected before another user's login there does not count again until [`Outcomes::record_login`].
     pub fn record_rejected_login(&self, attempt: Attempt, client: IpAddr, now: Mono) {
         if let Some(backend) = attempt.backend
             && self.clients.knows_user_at(attempt.user, client)
         {
-            self.rejected_logins
-                .lock()
-                .record(backend, attempt.user, network(client), now);
+            let login = FailedLogin {
+                user: attempt.user,
+                network: network(client),
+                at: now,
+                first: self.rejected_users.record(attempt.user, now),
+            };
+            if login.began_after(self.last_login(backend)) {
+                self.rejected_logins.lock().record(backend, login);
+            }
         }
     }
 
     /// The latest logins from [`Outcomes::record_rejected_login`].
     pub fn rejected_logins(&self, now: Mono) -> Vec<RejectedLogin> {
         self.rejected_logins.lock().recent(now)
+    }
+
+    /// What has lately become of users' logins at a backend. Health may power the backend off for it.
+    ///
+    /// Of [`Outcomes::failing_users`], those are left out who have been rejected for [`SILENT_WINDOW`]. Their accounts
+    /// may be closed, while the logins that would show this have gone through other proxies.
+    pub fn user_logins(&self, backend: BackendId, now: Mono) -> UserLogins {
+        let age = |time| now.duration_since(time).as_secs();
+        let last_login = self.last_login(backend);
+        let mut failing = self
+            .rejected_logins
+            .lock()
+            .failing(backend, last_login, now);
+        failing.retain(|login| age(login.first) < SILENT_WINDOW);
+        UserLogins {
+            has_success: last_login.is_some_and(|at| age(at) < QUIET),
+            failing: failing.iter().map(|login| login.user).collect(),
+        }
+    }
+
+    /// The hashes of a few known users who fail at a backend, as in [`RejectedLogins::failing`].
+    pub fn failing_users(&self, backend: BackendId, now: Mono) -> BTreeSet<u32> {
+        let last_login = self.last_login(backend);
+        let failing = self
+            .rejected_logins
+            .lock()
+            .failing(backend, last_login, now);
+        failing.iter().map(|login| login.user).collect()
+    }
+
+    /// The milliseconds since the last login, for each backend that has had none for [`HOLD`].
+    pub fn quiet_backends(&self, now: Mono) -> Vec<(BackendId, u64)> {
+        let ages = self
+            .last_logins()
+            .map(|(backend, at)| (backend, now.duration_since(at)));
+        ages.filter(|(_, age)| age.as_secs() >= HOLD)
+            .map(|(backend, age)| (backend, age.as_millis() as u64))
+            .collect()
+    }
+
+    fn last_login(&self, backend: BackendId) -> Option<Mono> {
+        self.shard(Some(backend)).lock().last_login(backend)
+    }
+
+    fn last_logins(&self) -> impl Iterator<Item = (BackendId, Mono)> {
+        self.shards
+            .iter()
+            .flat_map(|shard| shard.lock().last_logins())
+    }
+
+    /// Forgets the failures at each backend that gets new users again. They would page for an outage that is over.
+    pub(crate) fn follow_backends(
+        &self,
+        before: &[Option<BackendView>],
+        now: &[Option<BackendView>],
+    ) {
+        let in_service = |backends: &[Option<BackendView>]| {
+            let serving = backends
+                .iter()
+                .flatten()
+                .filter(|BackendView { shown, .. }| {
+                    !shown.down && shown.weight > 0 && PairRole::serves(shown.role)
+                });
+            BTreeSet::from_iter(serving.map(|backend| backend.id))
+        };
+        // A new process learns the list only now, and keeps the outages of the process before.
+        let listed = BTreeSet::from_iter(before.iter().flatten().map(|backend| backend.id));
+        let out_of_service = &listed - &in_service(before);
+        for &backend in in_service(now).intersection(&out_of_service) {
+            self.forget_failures(backend);
+        }
+    }
+
+    /// Forgets all failed logins and deliveries at a backend.
+    fn forget_failures(&self, backend: BackendId) {
+        self.shard(Some(backend)).lock().forget_failures(backend);
+        self.rejected_logins.lock().forget(backend);
     }
 
     /// The backends and protocols in which [`Outcomes::rows`] has ever shown a success.
@@ -127,6 +269,14 @@ impl Outcomes {
         for onset in &restored.onsets {
             self.shard(onset.backend).lock().resume(onset);
         }
+        for StoredLastLogin { backend, at } in restored.last_logins {
+            self.shard(Some(backend))
+                .lock()
+                .keep_last_login(backend, Mono(at));
+        }
+        for StoredRejectedUser { user, first } in restored.rejected_users {
+            self.rejected_users.record(user, Mono(first));
+        }
         self.proven.lock().resume(restored.proven);
         for shard in restored.clients {
             self.clients.resume(shard);
@@ -149,6 +299,8 @@ pub struct RestoredOutcomes {
     onsets: Vec<StoredOnset>,
     proven: StoredProven,
     clients: Vec<StoredClients>,
+    rejected_users: Vec<StoredRejectedUser>,
+    last_logins: Vec<StoredLastLogin>,
 }
 
 /// Of an outage only the beginning is transferred. The new process sees the users when they try again.
@@ -161,6 +313,7 @@ impl Transfer for Outcomes {
             shards,
             proven,
             clients,
+            rejected_users,
             rejections: _,
             listener_faults: _,
             rejected_logins: _,
@@ -171,6 +324,17 @@ impl Transfer for Outcomes {
         }
         for shard in clients.stored() {
             writer.write(&shard);
+            writer.end_frame();
+        }
+        for users in rejected_users.stored().chunks(ENTRIES_PER_FRAME) {
+            writer.write(&users.to_vec());
+            writer.end_frame();
+        }
+        let last_logins = self
+            .last_logins()
+            .map(|(backend, at)| StoredLastLogin { backend, at: at.0 });
+        for logins in Vec::from_iter(last_logins).chunks(ENTRIES_PER_FRAME) {
+            writer.write(&logins.to_vec());
             writer.end_frame();
         }
         for shard in shards {
@@ -186,5 +350,8 @@ impl Transfer for Outcomes {
         section.read_with(|onsets: Vec<StoredOnset>| restored.onsets.extend(onsets))
             || section.read_with(|proven| restored.proven = proven)
             || section.read_with(|shard| restored.clients.push(shard))
+            || section
+                .read_with(|users: Vec<StoredRejectedUser>| restored.rejected_users.extend(users))
+            || section.read_with(|logins: Vec<StoredLastLogin>| restored.last_logins.extend(logins))
     }
 }

@@ -210,3 +210,26 @@ fn a_session_without_a_hash_is_nobodys() {
     assert!(!user_table.learn(nobody, backend, Wall(NOW), &snapshot));
     assert!(user_table.learn(USER, backend, Wall(NOW), &snapshot));
 }
+
+#[test]
+fn only_a_backend_that_returns_loses_its_failures() {
+    let (user_table, [first, _]) = user_table();
+    let publish = |down| {
+        let mut snapshot = snapshot_builder(&[]).snapshot(RingState::alone());
+        let mut backends = first.backends.to_vec();
+        backends.iter_mut().flatten().next().unwrap().shown.down = down;
+        snapshot.backends = backends.into();
+        snapshot.generation = user_table.snapshot().generation + 1;
+        user_table.publish(Arc::new(snapshot));
+        user_table.outcomes.rows(Mono(2)).len()
+    };
+    for backend in first.backends.iter().flatten() {
+        let attempt = Attempt {
+            user: 1,
+            backend: Some(backend.id),
+            protocol: "imap",
+        };
+        user_table.record_failure(USER.hash, attempt, None, Fault::BackendError, Mono(1));
+    }
+    assert_eq!([false, true, false].map(publish), [2, 2, 1]);
+}

@@ -116,6 +116,27 @@ pub struct RejectedLogin {
     pub network: IpAddr,
     /// The seconds since the rejection.
     pub age: u64,
+    /// The milliseconds since the first rejection after the user's last login. Zero from 1.2.0.
+    #[serde(default)]
+    pub rejected_for_ms: u64,
+}
+
+/// A user who was rejected, and has not logged in since. An upgrade transfers it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredRejectedUser {
+    /// The hash by which the user is sampled.
+    pub user: u32,
+    /// The first rejection, in nanoseconds of the monotonic clock.
+    pub first: u64,
+}
+
+/// The last successful login at a backend. An upgrade transfers it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredLastLogin {
+    /// The backend that has accepted the login.
+    pub backend: BackendId,
+    /// The time, in nanoseconds of the monotonic clock.
+    pub at: u64,
 }
 
 /// When a fault that still lasts began. An upgrade transfers it.

@@ -180,6 +180,8 @@ names! {
     Vec<crate::outcomes::StoredOnset>: "fault onsets",
     crate::outcomes::StoredProven: "proven names",
     crate::outcomes::StoredClients: "known clients",
+    Vec<crate::outcomes::StoredRejectedUser>: "rejected users",
+    Vec<crate::outcomes::StoredLastLogin>: "last logins",
 }
 
 /// An entry of `homing events`.

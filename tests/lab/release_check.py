@@ -43,6 +43,7 @@ PARTS = {
     "released": "make test-released",
     "other-programs": "make test-other-servers test-thunderbird",
     "nfs": "make test-nfs",
+    "ordinary-days": "make test-ordinary-days",
     "kubernetes": "make test-kubernetes ONLY='chart compose at-rest control rollout backends delete force-delete'",
     "chart": "make test-kubernetes ONLY='scale-proxies scale-backends typo "
     "rules list-backend fence reinstall released'",

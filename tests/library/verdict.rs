@@ -12,6 +12,7 @@ use homing_kit::situations::model::{ELSEWHERE, HOME, Model, ONSET, Stage, backen
 use homing_kit::situations::{Blamed, SITUATIONS, Situation, fails_if, situation};
 use homing_mail::name::{Aliases, Rules};
 use homing_user_table::outcomes::Outcomes;
+use homing_user_table::proven::TableEntry;
 use homing_wire::health::RecoveryException;
 use homing_wire::identity::BackendId;
 use homing_wire::outcomes::{Fault, UserOutcome, UserSample, sample_hash};
@@ -267,13 +268,7 @@ fn the_evidence_of_a_thousand_backends_fits_the_ring_and_keeps_the_one_that_fail
             );
         }
     }
-    let backends = (0..1000).map(|index| BackendEvidence {
-        id: id(index),
-        usage: BackendUse::InUse,
-        users: 20_000,
-        check: CheckResult::Passes,
-        exception: None,
-    });
+    let backends = (0..1000).map(|index| BackendEvidence::healthy(id(index), 20_000));
     let evidence = ProxyEvidence {
         outcomes: log.rows(at(2)),
         backends: backends.collect(),
@@ -305,6 +300,7 @@ fn the_evidence_of_a_thousand_backends_fits_the_ring_and_keeps_the_one_that_fail
             protocols: Vec::new(),
             other_logins_pass: false,
             is_after_login: false,
+            is_rejected: false,
         };
         previous = judge(&tier, previous.as_ref());
     }
@@ -434,11 +430,8 @@ fn each_exception_to_the_recovery_is_named_with_its_remedy() {
     ] {
         let mut evidence = ProxyEvidence::default();
         evidence.backends.push(BackendEvidence {
-            id: backend(0),
-            usage: BackendUse::InUse,
-            users: 1,
-            check: CheckResult::Passes,
             exception: Some(exception),
+            ..BackendEvidence::healthy(backend(0), 1)
         });
         let mut tier = TierEvidence::default();
         tier.proxies.push((proxy(0), evidence));
@@ -536,4 +529,144 @@ fn each_objection_is_one_finding_and_notes_change_no_answer() {
         [Cause::Note, Cause::Transient, Cause::Note]
     );
     assert_eq!(verdict.summary, "Yes");
+}
+
+#[test]
+fn closed_accounts_page_neither_late_at_night_nor_after_an_upgrade() {
+    let night = situation("closed accounts at night").stage();
+    let mut model = Model::before(&night);
+    for _ in 0..3 {
+        assert_eq!(model.run(&night, 1000).summary, "Yes");
+    }
+    model.upgrade();
+    assert_eq!(model.run(&night, 60).summary, "Yes");
+}
+
+#[test]
+fn an_emptied_passdb_pages_all_night_and_after_an_upgrade() {
+    let emptied = situation("backend has lost its users").stage();
+    let mut model = Model::before(&emptied);
+    assert_eq!(model.run(&emptied, 2000).answer, Answer::Partly);
+    model.upgrade();
+    assert_eq!(model.run(&emptied, 60).answer, Answer::Partly);
+}
+
+/// A proxy through which five users have logged in at the first backend, in second 1 and from one address.
+fn after_five_logins() -> Outcomes {
+    let outcomes = Outcomes::default();
+    for user in 0..5 {
+        outcomes.record_login(login(user, backend(0)), HOME, at(1));
+    }
+    outcomes
+}
+
+#[test]
+fn only_a_recent_login_is_a_success_for_health() {
+    let outcomes = after_five_logins();
+    let delivery = Attempt {
+        protocol: "lmtp",
+        ..login(0, backend(0))
+    };
+    outcomes.record(delivery, UserOutcome::Served, at(20));
+    assert!(outcomes.user_logins(backend(0), at(20)).has_success);
+    assert!(!outcomes.user_logins(backend(0), at(21)).has_success);
+    assert!(!outcomes.user_logins(backend(1), at(20)).has_success);
+}
+
+#[test]
+fn rejected_users_count_for_health_unless_they_are_strangers_or_closed() {
+    let outcomes = after_five_logins();
+    let failing = |second| outcomes.user_logins(backend(0), at(second)).failing.len();
+    let reject_four = |client, second| {
+        for user in 0..4 {
+            outcomes.record_rejected_login(login(user, backend(0)), client, at(second));
+        }
+        failing(second)
+    };
+    assert_eq!(reject_four(ELSEWHERE, 2), 0);
+    assert_eq!(reject_four(HOME, 3), 3);
+    assert_eq!([failing(52), failing(53)], [3, 0]);
+    assert_eq!(reject_four(HOME, 60), 3);
+    outcomes.record_login(login(4, backend(0)), HOME, at(61));
+    assert_eq!(failing(61), 0);
+    assert_eq!(reject_four(HOME, 100), 0);
+    outcomes.record_login(login(0, backend(0)), HOME, at(101));
+    assert_eq!(
+        reject_four(HOME, 102),
+        1,
+        "a login makes its user count again"
+    );
+    assert_eq!(reject_four(HOME, 702), 0);
+    assert_eq!(outcomes.failing_users(backend(0), at(702)).len(), 1);
+}
+
+#[test]
+fn only_faults_of_the_backend_at_a_port_in_use_count_for_health() {
+    for (fault, protocol, client, expected) in [
+        (Fault::BackendTls, "imap", Some(HOME), 1),
+        (Fault::BackendError, "imap", Some(HOME), 1),
+        (Fault::BackendTls, "imap", Some(ELSEWHERE), 0),
+        (Fault::BackendTls, "lmtp", None, 0),
+        (Fault::BackendUnreachable, "pop3", Some(HOME), 0),
+        (Fault::Slow, "imap", Some(HOME), 0),
+        (Fault::Ring, "imap", Some(HOME), 0),
+    ] {
+        let outcomes = after_five_logins();
+        let attempt = Attempt {
+            protocol,
+            ..login(0, backend(0))
+        };
+        outcomes.record_failure(attempt, client, fault, TableEntry::Own, at(2));
+        let failing = outcomes.user_logins(backend(0), at(3)).failing;
+        assert_eq!(failing.len(), expected, "{fault:?}, {protocol}, {client:?}");
+    }
+}
+
+#[test]
+fn only_a_check_that_has_begun_to_fail_since_a_return_pages_at_once() {
+    for name in ["dead backend, idle", "wrong CA at one proxy, idle"] {
+        for (up_for, exception, answer) in [
+            (5, None, Answer::AtRisk),
+            (40, None, Answer::Partly),
+            (5, Some(RecoveryException::HeldUp), Answer::Partly),
+        ] {
+            let mut stage = situation(name).stage();
+            for backend in stage
+                .proxies
+                .iter_mut()
+                .flat_map(|proxy| &mut proxy.backends)
+            {
+                backend.up_for = Some(up_for);
+                backend.exception = exception;
+            }
+            let verdict = Model::before(&stage).run(&stage, 30);
+            assert_eq!(verdict.answer, answer, "{name}, {up_for}, {exception:?}");
+        }
+    }
+}
+
+#[test]
+fn one_proxy_suffices_to_say_that_a_backend_was_fenced_and_why() {
+    let mut stage = situation("backend failed over").stage();
+    stage.proxies[2].backends[1].fenced_for = Some("storage: INBOX does not open".to_owned());
+    let verdict = Model::before(&stage).run(&stage, 30);
+    assert_eq!(
+        (verdict.answer, verdict.findings.len()),
+        (Answer::AtRisk, 1)
+    );
+    assert_eq!(
+        verdict.findings[0].text,
+        "Homing has fenced and taken backend 192.0.2.2 out of service: storage: INBOX does not open"
+    );
+}
+
+#[test]
+fn the_evidence_of_1_2_0_is_read() {
+    let json = r#"{
+        "rejected_logins": [{"backend": "192.0.2.1", "user": 7, "network": "203.0.113.1", "age": 3}],
+        "backends": [{"id": "192.0.2.1", "usage": "in_use", "users": 1, "check": {"fails":
+            {"since": 1, "why": "", "is_full": false, "protocols": [], "other_logins_pass": false}}}]
+    }"#;
+    let evidence: ProxyEvidence = serde_json::from_str(json).unwrap();
+    assert_eq!(evidence.rejected_logins[0].rejected_for_ms, 0);
 }

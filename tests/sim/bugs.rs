@@ -51,6 +51,10 @@ pub enum Bug {
     EnableUnheard,
     /// A backend counts as full without any session.
     SessionsAssumed,
+    /// A backend that refuses connections is fenced at once.
+    RestartFenced,
+    /// A check votes whose own account is rejected.
+    RejectionVotes,
     /// A shared failure also discards the probes that pass.
     PassesDiscarded,
     /// No user is moved while the vote on any backend is tied.

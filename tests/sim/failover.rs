@@ -30,6 +30,8 @@ const ONE_SEED: &str = "HOMING_SIM_HEALTH_SEED";
 const BURSTS: usize = 3;
 /// From the last change to the recovery, without the configured waits.
 const RECOVERY: u64 = 120 * SECOND;
+/// What a backend of a shared failure gets before the fence command.
+const BOOT_TIME: u64 = 300 * SECOND;
 /// A switch of a pair forgets users, which the checks of a calm ring take for a fault.
 const NEVER_CALM: u64 = u64::MAX / 4;
 
@@ -94,6 +96,7 @@ impl Site<'_> {
             self.give(Command::Enable, backend);
         }
         self.expect_recovery();
+        self.pass_ordinary_day();
     }
 
     fn draw_event(&mut self) {
@@ -229,20 +232,25 @@ impl Site<'_> {
     }
 
     /// Time enough for a fault to be found, for the votes, and for a command to go round the ring.
-    fn detection_time(&self) -> u64 {
+    pub fn detection_time(&self) -> u64 {
         let rhythm = self.threads.policy.checks[0].rhythm;
         u64::from(rhythm.fall + 1) * rhythm.interval + 2 * rhythm.timeout
     }
 
-    /// The slow start, the wait after a relapse, and the fence commands that hang before another one has its turn.
+    /// The slow start, the wait after a relapse, the boot time, and the fence commands that hang before another one has
+    /// its turn.
     fn configured_waits(&self) -> u64 {
         let policy = &self.threads.policy;
         let commands = 1 + self.world.farm.unfenceable.len() as u64;
-        policy.slow_start + policy.relapse_wait + commands * policy.fence_limit.map_or(0, nanos)
+        let may_boot = policy.fence_limit.is_some() && !self.world.farm.failed_together.is_empty();
+        u64::from(may_boot) * BOOT_TIME
+            + policy.slow_start
+            + policy.relapse_wait
+            + commands * policy.fence_limit.map_or(0, nanos)
     }
 
     /// The tier must recover in time, and stay so for as long as health needs to change its mind.
-    fn expect_recovery(&mut self) {
+    pub fn expect_recovery(&mut self) {
         let mut last_violation = self.world.now;
         while self.world.violation.is_none()
             && self.world.now < last_violation.max(self.changed) + self.detection_time()
@@ -258,7 +266,10 @@ impl Site<'_> {
         }
         say!(self.world, "at rest");
         if self.world.running_proxies().count() >= self.world.majority() {
-            self.world.farm.accusers.clear();
+            let farm = &mut self.world.farm;
+            farm.failed_together
+                .retain(|&backend| !self.services.contains(&(backend, Service::Works)));
+            farm.accusers.clear();
             self.tick();
         }
     }
@@ -312,6 +323,12 @@ impl Site<'_> {
                     world.farm.accusers.entry(*backend).or_default().insert(n);
                 }
             }
+        }
+        if world.farm.accusers.len() > 1 {
+            world
+                .farm
+                .failed_together
+                .extend(world.farm.accusers.keys());
         }
         if has_changed {
             self.note_change();

@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use homing_wire::health::UserLogins;
 use homing_wire::identity::BackendId;
 
+use crate::ordinary_days::OrdinaryEvent;
 use crate::world::World;
 
 /// What is wrong with a backend itself.
@@ -17,6 +19,8 @@ pub enum Defect {
     ServiceStopped(&'static str),
     /// IMAP greets no new client. With sessions the backend is full, and without any its login service is dead.
     NoGreeting,
+    /// The passdb rejects all users, and the account of the IMAP check.
+    PassdbEmpty,
 }
 
 /// What becomes of a new connection.
@@ -28,6 +32,8 @@ pub enum Response {
     Silence,
     /// No packet comes back.
     Unreachable,
+    /// The backend greets, and rejects the password.
+    Rejection,
 }
 
 /// By default every backend works for every proxy.
@@ -42,6 +48,14 @@ pub struct Farm {
     pub fenced: BTreeSet<BackendId>,
     /// The proxies that have had a reason to vote against a backend since the tier was last at rest.
     pub accusers: BTreeMap<BackendId, BTreeSet<usize>>,
+    /// The backends that reject the account of the IMAP check, and no user.
+    pub expired_accounts: BTreeSet<BackendId>,
+    /// Why no fence command may run now.
+    pub harmless_event: Option<OrdinaryEvent>,
+    /// The backend that an operator has drained, and that has no session left.
+    pub drained: Option<BackendId>,
+    /// The backends that have not worked since they have failed together with another.
+    pub failed_together: BTreeSet<BackendId>,
     /// The proxy that gets no clients.
     pub witness: Option<usize>,
 }
@@ -54,6 +68,7 @@ impl Farm {
             Some(Defect::ServiceStopped(stopped)) if *stopped == protocol => Response::Refused,
             Some(Defect::Frozen) => Response::Silence,
             Some(Defect::NoGreeting) if protocol == "imap" => Response::Silence,
+            Some(Defect::PassdbEmpty) if protocol == "imap" => Response::Rejection,
             _ => Response::Greeting,
         }
     }
@@ -61,6 +76,19 @@ impl Farm {
     /// All simulated sessions are IMAP.
     pub fn accepts_login(&self, n: usize, backend: BackendId) -> bool {
         self.response(n, backend, "imap") == Response::Greeting
+    }
+
+    /// What a proxy sees of logins. At a sound backend that is the worst case: nobody comes but one user with a typo.
+    pub fn user_logins(&self, n: usize, backend: BackendId) -> UserLogins {
+        let failing = match self.response(n, backend, "imap") {
+            _ if self.witness == Some(n) => 0,
+            Response::Greeting => 1,
+            _ => 3,
+        };
+        UserLogins {
+            has_success: false,
+            failing: (0..failing).collect(),
+        }
     }
 
     pub fn repair(&mut self, backend: BackendId) {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use homing_core::UserHash;
 use homing_core::health::already_sent::AlreadySent;
 use homing_core::health::{
-    Backend, Decision, Failure, Health, Policy, Probe, ProbeBudget, Row, Step, View,
+    Backend, Decision, Failure, FailureKind, Health, Policy, Probe, ProbeBudget, Row, Step, View,
 };
 use homing_core::pairs::PairRole;
 use homing_core::ring::{Request, Ticket, TierCommand};
@@ -226,6 +226,8 @@ impl HealthThread {
         let n = self.at.node;
         let now = world.nodes[n].clocks(world.now);
         let view = view(world, n);
+        self.health
+            .observe_logins(|backend| world.farm.user_logins(n, backend), now.mono);
         for step in self
             .health
             .look(view, || world.more.next(), now.mono, now.wall)
@@ -237,7 +239,13 @@ impl HealthThread {
                 }
                 Step::Ask(request) => self.ask(&request, world),
                 Step::Withdraw(backend) => self.ask(&Request::Withdraw(backend), world),
-                Step::RunFence { backend, until } => {
+                Step::RunFence { backend, until, .. } => {
+                    if let Some(event) = world.farm.harmless_event {
+                        world.fail(
+                            "R2 needless fence",
+                            format!("[{n}] fences {backend} for {event:?}"),
+                        );
+                    }
                     check_accused(backend, world);
                     let hangs = world.farm.unfenceable.contains(&backend) && world.more.percent(50);
                     let end = if hangs {
@@ -247,6 +255,7 @@ impl HealthThread {
                     };
                     self.fence_command = Some((backend, end));
                 }
+                Step::Fenced { .. } => {}
                 Step::KillFence => {
                     self.fence_command = None;
                     self.health.fence_ended(Err("killed".to_owned()), now.mono);
@@ -282,7 +291,8 @@ impl HealthThread {
             Request::Command(TierCommand::Down(backend)) => {
                 check_accused(backend, world);
                 let needs_fence = self.health.policy().fence_limit.is_some()
-                    && PairRole::serves(backends[&backend].role);
+                    && PairRole::serves(backends[&backend].role)
+                    && world.farm.drained != Some(backend);
                 if needs_fence && !world.farm.fenced.contains(&backend) {
                     world.fail(
                         "S1 fence command",
@@ -303,7 +313,12 @@ impl HealthThread {
         let mono = world.nodes[n].clocks(world.now).mono;
         for probe in self.health.due(usize::MAX, || world.more.next(), mono) {
             let plan = &self.health.policy().checks[probe.check];
-            let response = world.farm.response(n, probe.backend, plan.protocol);
+            let has_expired =
+                plan.protocol == "imap" && world.farm.expired_accounts.contains(&probe.backend);
+            let response = match world.farm.response(n, probe.backend, plan.protocol) {
+                Response::Greeting if has_expired => Response::Rejection,
+                response => response,
+            };
             let lacks_greeting = matches!(response, Response::Silence | Response::Unreachable);
             let time = if lacks_greeting {
                 plan.rhythm.timeout
@@ -328,8 +343,16 @@ impl HealthThread {
                 Response::Greeting => Ok(()),
                 _ => Err(Failure {
                     why: format!("{response:?}"),
-                    lacks_greeting,
-                    is_after_login: false,
+                    kind: match response {
+                        _ if lacks_greeting => FailureKind::NoGreeting,
+                        Response::Refused if world.bug != Some(Bug::RestartFenced) => {
+                            FailureKind::Refused
+                        }
+                        Response::Rejection if world.bug != Some(Bug::RejectionVotes) => {
+                            FailureKind::Rejected
+                        }
+                        _ => FailureKind::Other,
+                    },
                 }),
             };
             self.probes.push((world.now + time, probe, result));
@@ -399,7 +422,11 @@ fn view(world: &World, n: usize) -> View {
             down: shown.down,
             is_drained: ring.drained.contains(&listed.id),
             changed: shown.last_updown_change,
-            users: if shown.down { users_at(slot) } else { 0 },
+            users: if shown.down || ring.drained.contains(&listed.id) {
+                users_at(slot)
+            } else {
+                0
+            },
             sessions: has_sessions.then_some("imap").into_iter().collect(),
             role: shown.role,
             is_missing_from_dns: false,

@@ -120,11 +120,11 @@ found! {
     no_sweep: NoSweep 17,
 }
 
-/// The seeds with health checks must find that the bug breaks R1. `first` is the one that found it last.
-fn assert_breaks_recovery(bug: Bug, first: u64) {
+/// The seeds with health checks must find that the bug breaks this invariant. `first` is the one that found it last.
+fn assert_health_breaks(invariant: &str, bug: Bug, first: u64) {
     let found = (first..).take(SEEDS).find(|&seed| {
         let violation = |bug| crate::failover::run(seed, bug, false).violation;
-        violation(Some(bug)).is_some_and(|found| found.name.starts_with("R1"))
+        violation(Some(bug)).is_some_and(|found| found.name.starts_with(invariant))
             && violation(None).is_none()
     });
     println!("{bug:?}: {found:?}");
@@ -133,22 +133,32 @@ fn assert_breaks_recovery(bug: Bug, first: u64) {
 
 #[test]
 fn health_enable_unheard() {
-    assert_breaks_recovery(Bug::EnableUnheard, 10);
+    assert_health_breaks("R1", Bug::EnableUnheard, 10);
+}
+
+#[test]
+fn health_restart_fenced() {
+    assert_health_breaks("R2", Bug::RestartFenced, 0);
+}
+
+#[test]
+fn health_rejection_votes() {
+    assert_health_breaks("R2", Bug::RejectionVotes, 0);
 }
 
 #[test]
 fn health_sessions_assumed() {
-    assert_breaks_recovery(Bug::SessionsAssumed, 6);
+    assert_health_breaks("R1", Bug::SessionsAssumed, 6);
 }
 
 #[test]
 fn health_passes_discarded() {
-    assert_breaks_recovery(Bug::PassesDiscarded, 60);
+    assert_health_breaks("R1", Bug::PassesDiscarded, 60);
 }
 
 #[test]
 fn health_tie_blocks_flush() {
-    assert_breaks_recovery(Bug::TieBlocksFlush, 222);
+    assert_health_breaks("R1", Bug::TieBlocksFlush, 222);
 }
 
 #[test]

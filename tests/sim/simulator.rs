@@ -33,6 +33,7 @@ mod named_ring;
 mod net;
 mod node;
 mod options;
+mod ordinary_days;
 mod past;
 mod pod_scenarios;
 mod pods;

@@ -126,7 +126,7 @@ storageCheck:
   user: ""
   # A Secret with its password in the key "password".
   passwordSecret: ""
-  # false: the check only reports. Set true once it passes at every backend: a failure then runs the fence command.
+  # false: the check only alerts. true: a failure runs the fence command and moves users. That page has the risks.
   failover: false
   # true: for backends without TLS.
   plaintext: false

@@ -1,5 +1,7 @@
 //! This proxy's part in the verdict of the tier.
 
+use std::collections::BTreeSet;
+
 use super::verdict::CONTINUITY;
 use super::watched;
 use crate::DaemonHandles;
@@ -9,6 +11,7 @@ use homing_api::verdict::{
 use homing_core::availability::{Facts, Tag};
 use homing_core::health::{Decision, Row, State};
 use homing_core::pairs::PairRole;
+use homing_core::snapshot::BackendState;
 use homing_core::wording::Wording;
 use homing_mail::Protocol;
 use homing_mail::routed::RoutedProtocol;
@@ -21,6 +24,8 @@ use homing_wire::outcomes::Fault;
 const STALLED: u64 = 10;
 /// A new process joins its ring and gets a lease within this many seconds. It searches for the others for 20.
 const START_TIME: u64 = 30;
+/// All checks of a backend pass within this many seconds of its return: three probes of the manual's storage check.
+const RETURN_TIME: u64 = 60;
 
 /// Also leaves this proxy's objections in the cache, for the notes of its next verdict.
 ///
@@ -56,6 +61,7 @@ pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
         outcomes: outcomes.rows(clock::mono()),
         earlier_outcomes: outcomes.earlier_rows(clock::mono()),
         rejected_logins: outcomes.rejected_logins(clock::mono()),
+        quiet_backends: outcomes.quiet_backends(clock::mono()),
         pauses: verdict.map_or_else(Vec::new, |verdict| verdict.pauses.clone()),
         knows_clients: !outcomes.clients.is_empty(),
         checked_protocols: config
@@ -103,23 +109,45 @@ fn backends(daemon: &DaemonHandles, config: &Config) -> Vec<BackendEvidence> {
             let backend = backend.as_ref()?;
             let shown = backend.shown;
             let checks = Vec::from_iter(rows.iter().filter(|row| row.backend == backend.id));
-            let takes_users = !shown.down && shown.weight > 0;
-            let usage = if PairRole::serves(shown.role) && (takes_users || users > 0) {
-                BackendUse::InUse
-            } else if checks.iter().any(|row| row.mark.is_down_by_health()) {
-                BackendUse::FailedOver
-            } else {
-                BackendUse::Unused
-            };
+            let is_down_by_health = checks.iter().any(|row| row.mark.is_down_by_health());
+            let is_rejected = checks.iter().any(|row| row.is_failing && row.is_rejected);
+            let unchanged_for = clock::wall().0.saturating_sub(shown.last_updown_change.0);
             Some(BackendEvidence {
                 id: backend.id,
-                usage,
+                usage: usage(shown, users, is_down_by_health),
                 users,
                 check: check_result(&checks, config),
                 exception: checks.iter().find_map(|row| row.exception),
+                fenced_for: checks.iter().find_map(|row| match &row.decision {
+                    Decision::Fenced(error) => Some(error.clone()),
+                    _ => None,
+                }),
+                up_for: (!shown.down && unchanged_for < RETURN_TIME).then_some(unchanged_for),
+                failing_users: if is_rejected {
+                    daemon
+                        .user_table
+                        .outcomes
+                        .failing_users(backend.id, clock::mono())
+                } else {
+                    BTreeSet::new()
+                },
             })
         });
     backends.collect()
+}
+
+/// The `users` of a backend that is being evacuated do not depend on it: each is moved at its next login. The ring
+/// stops announcing an evacuation that leaves logins waiting.
+fn usage(shown: BackendState, users: u64, is_down_by_health: bool) -> BackendUse {
+    let takes_users = !shown.down && shown.weight > 0;
+    let keeps_users = users > 0 && !shown.is_evacuating;
+    if PairRole::serves(shown.role) && (takes_users || keeps_users) {
+        BackendUse::InUse
+    } else if is_down_by_health {
+        BackendUse::FailedOver
+    } else {
+        BackendUse::Unused
+    }
 }
 
 fn check_result(checks: &[&Row], config: &Config) -> CheckResult {
@@ -136,6 +164,9 @@ fn check_result(checks: &[&Row], config: &Config) -> CheckResult {
         .iter()
         .copied()
         .filter(|row| row.state == State::Down && row.is_failing);
+    // A rejected check says nothing of users, so it must neither hide nor widen another failure.
+    let is_rejected = failing.clone().all(|row| row.is_rejected);
+    let failing = failing.filter(|row| row.is_rejected == is_rejected);
     let mut protocols = Vec::from_iter(failing.clone().filter_map(protocol));
     protocols.retain(|name| has_login(name) || *name == RoutedProtocol::Lmtp.name());
     let mut passing = checks.iter().copied().filter(passes).filter_map(protocol);
@@ -149,6 +180,7 @@ fn check_result(checks: &[&Row], config: &Config) -> CheckResult {
             ),
             is_full: matches!(row.decision, Decision::NotAccepting { .. }),
             is_after_login: row.fails_after_login,
+            is_rejected,
             other_logins_pass: passing.any(|name| has_login(name) && !protocols.contains(&name)),
             protocols: protocols.into_iter().map(str::to_owned).collect(),
         },
@@ -165,4 +197,25 @@ fn closed_tags(tags: &[Tag]) -> Vec<String> {
     }
     let closed = tags.iter().filter(|tag| tag.is_wanted && tag.taking == 0);
     closed.map(|tag| tag.name.clone()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn users_depend_on_a_backend_that_is_down_unless_it_is_being_evacuated() {
+        let down = BackendState {
+            down: true,
+            weight: 100,
+            ..BackendState::default()
+        };
+        let evacuating = BackendState {
+            is_evacuating: true,
+            ..down
+        };
+        assert_eq!(usage(down, 5000, true), BackendUse::InUse);
+        assert_eq!(usage(evacuating, 5000, true), BackendUse::FailedOver);
+        assert_eq!(usage(evacuating, 5000, false), BackendUse::Unused);
+    }
 }

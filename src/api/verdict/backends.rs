@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::document::{Answer, Cause};
 use super::evidence::{BackendEvidence, BackendUse, CheckResult, TierEvidence};
 use super::symptom::{BACKENDS, HEALTH, Place, Symptom};
+use homing_wire::health::UserLogins;
 use homing_wire::identity::BackendId;
 use homing_wire::outcomes::{Fault, OutcomeRow, UserOutcome};
 use homing_wire::words::first_few;
@@ -90,6 +91,24 @@ fn are_served(views: &[View<'_>], protocols: &[String], seconds: u64) -> bool {
     !working.is_empty() && protocols.iter().all(|protocol| working.contains(protocol))
 }
 
+/// Whether enough users fail to show that a rejected check is more than a fault of the check's own settings.
+fn do_users_fail(views: &[View<'_>]) -> bool {
+    let users = views.iter().flat_map(|view| &view.backend.failing_users);
+    BTreeSet::from_iter(users).len() >= UserLogins::ENOUGH
+}
+
+/// The error for which Homing has fenced the backend. The proxy that has seen it fail for longest knows best.
+fn fenced_for<'a>(views: &[View<'a>]) -> Option<&'a String> {
+    let errors = views.iter().filter_map(|view| {
+        let since = match view.backend.check {
+            CheckResult::Fails { since, .. } => since,
+            _ => u64::MAX,
+        };
+        Some((since, view.backend.fenced_for.as_ref()?))
+    });
+    errors.min().map(|(_, error)| error)
+}
+
 impl<'a> View<'a> {
     /// The symptom of a failed check, given `all` views of the backend. Users who are served count more than a check,
     /// unless it fails after its login: Dovecot accepts a login before it touches the storage.
@@ -103,6 +122,7 @@ impl<'a> View<'a> {
             protocols,
             other_logins_pass,
             is_after_login,
+            is_rejected,
         } = &self.backend.check
         else {
             return None;
@@ -118,9 +138,11 @@ impl<'a> View<'a> {
         };
         let matters = self.accepts_clients && self.backend.usage == BackendUse::InUse;
         let voids_logins = *is_after_login && !is_local;
-        let is_refuted =
-            !voids_logins && are_served(concerned, protocols, now.saturating_sub(*since));
-        let answer = if !matters || is_refuted {
+        let duration = now.saturating_sub(*since);
+        let is_refuted = !voids_logins && are_served(concerned, protocols, duration);
+        let is_unconfirmed =
+            *is_rejected && !do_users_fail(concerned) || self.backend.is_old_failure(duration);
+        let answer = if !matters || is_refuted || is_unconfirmed {
             Answer::AtRisk
         } else if is_local || *other_logins_pass && !voids_logins {
             Answer::Partly
@@ -149,12 +171,14 @@ impl<'a> View<'a> {
                 )
             }
         } else {
+            let fenced_for = fenced_for(all);
             let template = match self.backend.usage {
+                _ if fenced_for.is_some() => "Homing has fenced and taken {} out of service",
                 BackendUse::FailedOver => "health checks have taken {} out of service",
                 BackendUse::InUse | BackendUse::Unused => CHECKS_FAIL,
             };
             Symptom {
-                detail: why.clone(),
+                detail: fenced_for.unwrap_or(why).clone(),
                 voids_logins,
                 stranded: if answer == Answer::No {
                     self.backend.users

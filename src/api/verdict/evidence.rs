@@ -62,6 +62,9 @@ pub enum CheckResult {
         /// The backend accepts the check's login, and does not open INBOX.
         #[serde(default)]
         is_after_login: bool,
+        /// All that fails is a check's password, or its trust in the certificate.
+        #[serde(default)]
+        is_rejected: bool,
     },
 }
 
@@ -71,7 +74,7 @@ pub enum CheckResult {
 pub enum BackendUse {
     /// The backend has users, or gets new ones.
     InUse,
-    /// Health has taken the backend down, and its users have gone elsewhere.
+    /// Health has taken the backend down, and its users have gone elsewhere, or do so when they log in.
     FailedOver,
     /// The backend is a standby, or an operator has emptied it.
     Unused,
@@ -91,6 +94,41 @@ pub struct BackendEvidence {
     /// Why health does not restore the service there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exception: Option<RecoveryException>,
+    /// The error for which Homing has fenced the backend. A proxy that has started since then lacks it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fenced_for: Option<String>,
+    /// The seconds since the backend has come back into service. `None`: it is down, or that is long ago.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub up_for: Option<u64>,
+    /// The hashes of a few known users whose logins fail there. Empty unless a check is rejected.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub failing_users: BTreeSet<u32>,
+}
+
+impl BackendEvidence {
+    /// A backend in use that passes its checks.
+    pub fn healthy(id: BackendId, users: u64) -> BackendEvidence {
+        BackendEvidence {
+            id,
+            usage: BackendUse::InUse,
+            users,
+            check: CheckResult::Passes,
+            exception: None,
+            fenced_for: None,
+            up_for: None,
+            failing_users: BTreeSet::new(),
+        }
+    }
+
+    /// Whether a check that has failed for `seconds` may only be late in seeing that the backend has returned.
+    pub(super) fn is_old_failure(&self, seconds: u64) -> bool {
+        // The other exceptions put a backend into service although it has failed.
+        let may_be_good = matches!(
+            self.exception,
+            None | Some(RecoveryException::SplitVote | RecoveryException::AlertOnly)
+        );
+        may_be_good && self.up_for.is_some_and(|up_for| up_for < seconds)
+    }
 }
 
 /// A fault that a proxy finds by itself.
@@ -126,6 +164,9 @@ pub struct ProxyEvidence {
     /// The latest rejections of known clients, at backends where this proxy serves nobody.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub rejected_logins: Vec<RejectedLogin>,
+    /// The milliseconds since the last login, for each backend that has had none lately. They never expire.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub quiet_backends: Vec<(BackendId, u64)>,
     /// The pauses in the proxy's current verdict. Empty if nobody monitors the tier there.
     pub pauses: Vec<Pause>,
     /// Somebody has logged in since the last start, so the proxy can tell known clients from new ones.
@@ -195,6 +236,7 @@ impl ProxyEvidence {
         keep_within(&mut self.earlier_outcomes, MAX_ROW_BYTES / 16, &mut room);
         self.drop_refuted_rejections();
         keep_within(&mut self.rejected_logins, room / 2, &mut room);
+        keep_within(&mut self.quiet_backends, room / 4, &mut room);
         self.thin_outcomes(&troubled);
         keep_within(&mut self.outcomes, room, &mut room);
         keep_within(&mut self.pauses, room, &mut room);

@@ -7,12 +7,16 @@ use super::evidence::TierEvidence;
 use super::silence::Silences;
 use super::symptom::{Place, Symptom};
 use homing_core::rejected_logins::FEWEST_REJECTED;
+use homing_wire::identity::BackendId;
 use homing_wire::outcomes::{QUIET, RejectedLogin, UserSample, WINDOW};
 
 /// The backends that have rejected enough known clients since their last success, and still do.
+///
+/// A user who was already rejected before the last login there, at any proxy, has a closed account or an old password.
 pub(super) fn symptoms(tier: &TierEvidence) -> Vec<Symptom<'_>> {
     let silences = Silences::of(tier);
     let vacated = tier.backends(false);
+    let last_logins = last_logins(tier);
     let mut by_backend = BTreeMap::<_, Vec<_>>::new();
     for login in tier
         .proxies
@@ -21,7 +25,16 @@ pub(super) fn symptoms(tier: &TierEvidence) -> Vec<Symptom<'_>> {
     {
         let place = Place::Backend(login.backend);
         let silence = silences.of_logins(place).min(silences.of_deliveries(place));
-        if silence >= QUIET && login.age <= silence && !vacated.contains(&login.backend) {
+        // Older releases report their logins only in the outcomes.
+        let is_new_failure = login.rejected_for_ms / 1000 <= silences.of_logins(place)
+            && last_logins
+                .get(&login.backend)
+                .is_none_or(|age| login.rejected_for_ms <= *age);
+        if is_new_failure
+            && silence >= QUIET
+            && login.age <= silence
+            && !vacated.contains(&login.backend)
+        {
             by_backend.entry(login.backend).or_default().push(login);
         }
     }
@@ -29,6 +42,20 @@ pub(super) fn symptoms(tier: &TierEvidence) -> Vec<Symptom<'_>> {
         .values()
         .filter_map(|logins| symptom(logins, tier))
         .collect()
+}
+
+/// The milliseconds since the last login at each quiet backend, through any proxy.
+fn last_logins(tier: &TierEvidence) -> BTreeMap<BackendId, u64> {
+    let mut ages = BTreeMap::new();
+    for &(backend, age) in tier
+        .proxies
+        .iter()
+        .flat_map(|(_, proxy)| &proxy.quiet_backends)
+    {
+        let lowest = ages.entry(backend).or_insert(age);
+        *lowest = age.min(*lowest);
+    }
+    ages
 }
 
 /// Judges the `logins` of one backend.

@@ -32,13 +32,19 @@ pub(super) fn symptoms(tier: &TierEvidence) -> Vec<Symptom<'_>> {
                 .any(|(_, evidence, failure)| is_refuted(failure, evidence, tier.now));
         for (proxy, evidence, failure) in reports {
             let mut symptom = symptom(failure, proxy, is_local);
-            if is_harmless || failure.kind == FailureKind::Bypassed || !evidence.accepts_clients() {
+            let backend = evidence
+                .backends
+                .iter()
+                .find(|backend| backend.id == server);
+            let duration = tier.now.saturating_sub(failure.since);
+            let is_old = backend.is_some_and(|backend| backend.is_old_failure(duration));
+            if is_harmless
+                || is_old
+                || failure.kind == FailureKind::Bypassed
+                || !evidence.accepts_clients()
+            {
                 symptom.answer = Answer::AtRisk;
             } else if symptom.place == Place::Backend(server) && symptom.answer >= Answer::Partly {
-                let backend = evidence
-                    .backends
-                    .iter()
-                    .find(|backend| backend.id == server);
                 symptom.stranded = backend.map_or(0, |backend| backend.users);
             }
             found.push(symptom);

@@ -14,9 +14,9 @@ use homing_wire::identity::BackendId;
 
 impl Worker {
     /// Starts the command. Its end always arrives as [`Message::FenceEnded`].
-    pub(super) fn run_fence_command(&mut self, backend: BackendId, until: Mono) {
+    pub(super) fn run_fence_command(&mut self, backend: BackendId, until: Mono, is_relapse: bool) {
         let health = Arc::clone(&self.setup.handle);
-        let Some(invocation) = self.fence_invocation(backend, until) else {
+        let Some(invocation) = self.fence_invocation(backend, until, is_relapse) else {
             let reason = "a reload has removed health_fence_command".to_owned();
             return health.send(Message::FenceEnded(Err(reason)));
         };
@@ -44,7 +44,12 @@ impl Worker {
         }
     }
 
-    fn fence_invocation(&self, backend: BackendId, until: Mono) -> Option<Invocation> {
+    fn fence_invocation(
+        &self,
+        backend: BackendId,
+        until: Mono,
+        is_relapse: bool,
+    ) -> Option<Invocation> {
         let snapshot = self.setup.user_table.snapshot();
         let name = snapshot.host_name(backend);
         let told = known_names::for_script(backend, snapshot.locators.of(backend));
@@ -57,6 +62,7 @@ impl Worker {
                 ("PATH", SEARCH_PATH.to_owned()),
                 ("HOMING_BACKEND_NAME", name.unwrap_or_default().into()),
                 ("HOMING_BACKEND_TAG", tag.unwrap_or_default().into()),
+                ("HOMING_RELAPSE", u8::from(is_relapse).to_string()),
             ],
             until,
         })

@@ -25,7 +25,9 @@ use crate::ring_history::RingHistory;
 use crate::ring_tls::Certificates;
 use homing_core::Mono;
 use homing_core::availability::SILENT;
-use homing_core::health::{Backend, Failure, Health, Plan, Policy, Probe, Rhythm, View};
+use homing_core::health::{
+    Backend, Failure, FailureKind, Health, Plan, Policy, Probe, Rhythm, View,
+};
 use homing_core::log_limit::{LogLimit, left_out};
 use homing_dial::backend::UpstreamError;
 use homing_mail::health_check::Protocol;
@@ -387,6 +389,9 @@ impl Worker {
         if self.next_beat <= now || news != self.last_news {
             self.last_news = news;
             self.next_beat = now.after(HEARTBEAT_INTERVAL);
+            let outcomes = &self.setup.user_table.outcomes;
+            self.health
+                .observe_logins(|backend| outcomes.user_logins(backend, now), now);
             self.tell_all();
         }
         self.setup
@@ -451,9 +456,11 @@ impl Worker {
                 *place = name;
             }
         }
-        // Only of those that are down it matters, and counting millions costs.
+        // Only of those that are down or drained it matters, and counting millions costs.
         let mut listed = snapshot.backends.iter().flatten();
-        let users = match listed.any(|backend| backend.shown.down) {
+        let users = match listed
+            .any(|backend| backend.shown.down || ring_view.drained.contains(&backend.id))
+        {
             true => self
                 .setup
                 .user_table
@@ -541,9 +548,12 @@ impl Worker {
         } else {
             let failure = Failure {
                 why: without_errno(error),
-                // A full listen queue drops the connection's first packet.
-                lacks_greeting: error.kind() == io::ErrorKind::TimedOut,
-                is_after_login: false,
+                kind: match error.kind() {
+                    io::ErrorKind::ConnectionRefused => FailureKind::Refused,
+                    // A full listen queue drops the connection's first packet.
+                    io::ErrorKind::TimedOut => FailureKind::NoGreeting,
+                    _ => FailureKind::Other,
+                },
             };
             self.failed(probe, failure);
         }

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use homing_dial::backend::{RunningInquiry, UpstreamError};
 use homing_mail::backend_dialogue::Inquiry;
-use homing_mail::health_check::HealthDialogue;
+use homing_mail::health_check::{HealthDialogue, is_rejection};
 use homing_os::driver::Driver;
-use homing_tls::TlsPeer;
 use homing_tls::inspection::Inspection;
+use homing_tls::{TlsErrorKind, TlsPeer};
 
 use homing_core::Mono;
-use homing_core::health::{Failure, Probe};
+use homing_core::health::{Failure, FailureKind, Probe};
 
 /// A probe that is under way.
 pub(super) struct Probing {
@@ -43,14 +43,22 @@ impl Probing {
 
     /// The failure that this error of its connection means.
     pub fn failure(&self, error: &UpstreamError) -> Failure {
-        let is_silence = matches!(
-            error,
-            UpstreamError::Closed | UpstreamError::TimedOut | UpstreamError::NoGreeting
-        );
+        use TlsErrorKind::{CertificateRejected, UntrustedPeer};
+        use UpstreamError::{Closed, Dialogue, NoGreeting, TimedOut, Tls};
+        let inquiry = &self.running.inquiry;
+        let kind = match error {
+            _ if inquiry.awaits_inbox() => FailureKind::AfterLogin,
+            Closed | TimedOut | NoGreeting if inquiry.awaits_greeting() => FailureKind::NoGreeting,
+            Closed if inquiry.awaits_login() => FailureKind::NoGreeting,
+            Tls(error) if matches!(error.kind(), UntrustedPeer | CertificateRejected) => {
+                FailureKind::Rejected
+            }
+            Dialogue(error) if is_rejection(error) => FailureKind::Rejected,
+            _ => FailureKind::Other,
+        };
         Failure {
             why: self.explain(error),
-            lacks_greeting: is_silence && self.running.inquiry.awaits_greeting(),
-            is_after_login: self.running.inquiry.awaits_inbox(),
+            kind,
         }
     }
 

@@ -18,7 +18,14 @@ impl Worker {
                 self.ask_ring(request);
             }
             Step::Withdraw(backend) => self.ask_ring(Request::Withdraw(backend)),
-            Step::RunFence { backend, until } => self.run_fence_command(backend, until),
+            Step::RunFence {
+                backend,
+                until,
+                is_relapse,
+            } => self.run_fence_command(backend, until, is_relapse),
+            Step::Fenced { backend, began } => {
+                self.setup.mail.fenced_backends.record(backend, began)
+            }
             Step::KillFence => self.kill_fence_command(),
         }
     }

@@ -36,11 +36,13 @@ impl FenceCommandFacts {
 }
 
 fn of_backend(id: BackendId, status: &FenceStatus) -> Objection {
-    let remedy = match status.is_failure() {
-        true => {
-            format!(". Stop the backend by hand, then run `homing backend health overrule {id}`")
-        }
-        false => String::new(),
+    let overrule = format!("`homing backend health overrule {id}`");
+    let remedy = if status.is_failure() {
+        format!(". Stop the backend by hand, then run {overrule}")
+    } else if status.is_lasting() {
+        format!(". If you know that it is off, run {overrule}")
+    } else {
+        String::new()
     };
     Objection {
         kind: ObjectionKind::Hazard,

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Health, Verdict};
 use crate::Wall;
 use homing_wire::health::{
-    DefaultCheck, FenceLock, FenceResult, KNOWS_ACTS, KNOWS_CHECKS, KNOWS_FENCE,
-    KNOWS_NOT_ACCEPTING, KNOWS_SESSIONS, Line, MINOR,
+    DefaultCheck, FenceDelay, FenceLock, FenceResult, KNOWS_ACTS, KNOWS_CHECKS, KNOWS_DELAYS,
+    KNOWS_FENCE, KNOWS_NOT_ACCEPTING, KNOWS_SESSIONS, Line, MINOR, UserLogins,
 };
 use homing_wire::identity::BackendId;
 
@@ -20,6 +20,8 @@ pub struct AlreadySent {
     votes: BTreeMap<BackendId, (Verdict, Wall)>,
     alive: BTreeSet<BackendId>,
     sessions: BTreeMap<BackendId, BTreeSet<&'static str>>,
+    logins: BTreeMap<BackendId, UserLogins>,
+    fence_delays: BTreeMap<BackendId, Option<FenceDelay>>,
     marks: BTreeMap<BackendId, (u64, homing_wire::ring::MemberId)>,
     has_fence_command: Option<bool>,
     fence_lock: Option<FenceLock>,
@@ -61,6 +63,9 @@ impl AlreadySent {
         }
         for (&id, backend) in &view.backends {
             self.say_of_backend(id, health, out);
+            if self.minor >= KNOWS_DELAYS {
+                self.say_logins(id, health.rejections.logins_at(id), out);
+            }
             if self.minor >= KNOWS_SESSIONS {
                 self.say_sessions(id, &backend.sessions, out);
             }
@@ -71,6 +76,8 @@ impl AlreadySent {
         for (backend, _) in gone {
             self.alive.remove(&backend);
             self.sessions.remove(&backend);
+            self.logins.remove(&backend);
+            self.fence_delays.remove(&backend);
             Line::Gone(backend).write(out);
         }
         let acts = health.acts();
@@ -104,10 +111,23 @@ impl AlreadySent {
 
     fn say_of_backend(&mut self, backend: BackendId, health: &Health, out: &mut Vec<u8>) {
         let knows_full = self.minor >= KNOWS_NOT_ACCEPTING;
+        let knows_delays = self.minor >= KNOWS_DELAYS;
+        let delay = health.own_fence_delay(backend);
         let (verdict, since, why) = match health.verdict(backend) {
             (Verdict::NotAccepting, since, why) if !knows_full => (Verdict::Unknown, since, why),
+            // An older proxy would run the command at once.
+            (Verdict::Failed, since, why) if !knows_delays && delay.is_some() => {
+                (Verdict::Unknown, since, why)
+            }
             vote => vote,
         };
+        // A delay counts only beside `failed`, and comes first.
+        if knows_delays
+            && verdict == Verdict::Failed
+            && self.fence_delays.insert(backend, delay).flatten() != delay
+        {
+            Line::FenceDelay(backend, delay).write(out);
+        }
         if self.votes.insert(backend, (verdict, since)) != Some((verdict, since)) {
             Line::Vote {
                 backend,
@@ -138,6 +158,14 @@ impl AlreadySent {
             sent.clone_from(protocols);
             let names = protocols.iter().copied().map(str::to_owned);
             Line::Sessions(backend, names.collect()).write(out);
+        }
+    }
+
+    fn say_logins(&mut self, backend: BackendId, logins: UserLogins, out: &mut Vec<u8>) {
+        let sent = self.logins.entry(backend).or_default();
+        if *sent != logins {
+            sent.clone_from(&logins);
+            Line::Logins(backend, logins).write(out);
         }
     }
 

@@ -21,10 +21,24 @@ pub enum State {
 pub struct Failure {
     /// The cause in words, for the log and for operators.
     pub why: String,
-    /// The backend has neither greeted nor refused the connection, as when its listen queue waits for a free process.
-    pub lacks_greeting: bool,
+    /// What the failure says of the backend.
+    pub kind: FailureKind,
+}
+
+/// The kinds of failures that health treats differently.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum FailureKind {
+    /// The host has refused the connection: its kernel works, and its mail server may be restarting.
+    Refused,
+    /// The backend has not greeted, or has closed the connection at the login. Dovecot does so at a `process_limit`.
+    NoGreeting,
+    /// The check's password was rejected, or a certificate of either side. That may be the fault of the check alone.
+    Rejected,
     /// The backend has accepted the login, and has not opened INBOX.
-    pub is_after_login: bool,
+    AfterLogin,
+    /// Any other failure, such as a temporary one of the login.
+    #[default]
+    Other,
 }
 
 /// How often a check is made, and what counts.
@@ -44,6 +58,8 @@ pub struct Rhythm {
 
 /// Over how long the share of failures is taken, nanoseconds. It is never that of fewer than `fall` probes twice.
 pub const SPAN: u64 = 60 * Mono::SECOND;
+/// How long a mail server may refuse connections while it restarts. Logins wait as long by default.
+const RESTART_TIME: u64 = 30 * Mono::SECOND;
 /// Most results that are remembered.
 const HISTORY: u32 = u64::BITS;
 
@@ -81,8 +97,14 @@ pub struct Watch {
     pub failing: Option<Mono>,
     /// The backend is bad for its share of failures, not for those in a row.
     pub by_share: bool,
-    /// The last failure came after an accepted login.
-    pub fails_after_login: bool,
+    /// The kind of the last failure.
+    pub last_failure: FailureKind,
+    /// When the last probe began that has passed.
+    pub last_passed: Option<Mono>,
+    /// When the last probe began that has failed.
+    last_failed: Option<Mono>,
+    /// [`RESTART_TIME`] after the first refused connection since the backend was good.
+    restart_ends: Option<Mono>,
     /// The last results, the latest in the lowest bit; 1: a failure.
     history: u64,
     /// The number of results in the history.
@@ -119,7 +141,10 @@ impl Watch {
             error: None,
             failing: None,
             by_share: false,
-            fails_after_login: false,
+            last_failure: FailureKind::Other,
+            last_passed: None,
+            last_failed: None,
+            restart_ends: None,
             history: 0,
             results: 0,
             other_failures: 0,
@@ -211,9 +236,21 @@ impl Watch {
         }
     }
 
-    fn count_failure(&mut self, failure: &Failure) {
-        self.fails_after_login = failure.is_after_login;
-        self.other_failures = self.other_failures << 1 | u64::from(!failure.lacks_greeting);
+    /// Until when the backend may only be restarting. `None`: it has refused no connection, or a probe that began
+    /// after that time has failed too.
+    pub fn may_restart_until(&self) -> Option<Mono> {
+        self.restart_ends
+            .filter(|&end| self.last_failed < Some(end))
+    }
+
+    fn count_failure(&mut self, failure: &Failure, now: Mono) {
+        self.last_failure = failure.kind;
+        self.last_failed = Some(self.begun);
+        if failure.kind == FailureKind::Refused {
+            self.restart_ends.get_or_insert(now.after(RESTART_TIME));
+        }
+        self.other_failures =
+            self.other_failures << 1 | u64::from(failure.kind != FailureKind::NoGreeting);
         self.failures_since_sign = match self.sign_of_life >= Some(self.begun) {
             true => Some(0),
             false => self.failures_since_sign.map(|it| it.saturating_add(1)),
@@ -238,6 +275,27 @@ impl Watch {
         now: Mono,
         wall: Wall,
     ) -> bool {
+        let has_passed = result.is_ok();
+        let has_changed = self.count_result(result, rhythm, now);
+        if has_changed {
+            self.since = wall;
+            self.changed = now;
+        }
+        if has_passed {
+            self.last_passed = Some(self.begun);
+            // A single pass between two crashes grants no new time.
+            self.restart_ends.take_if(|_| self.state == State::Up);
+        } else if let Some(end) = self
+            .may_restart_until()
+            .filter(|_| self.state == State::Down)
+        {
+            // The fence command does not wait for the rest of an interval.
+            self.next = self.next.min(end);
+        }
+        has_changed
+    }
+
+    fn count_result(&mut self, result: Result<(), Failure>, rhythm: Rhythm, now: Mono) -> bool {
         self.running = false;
         self.probed = Some(self.begun);
         self.times.add(now.since(self.begun));
@@ -247,7 +305,7 @@ impl Watch {
             false => self.failing.or(Some(now)),
         };
         match &result {
-            Err(failure) => self.count_failure(failure),
+            Err(failure) => self.count_failure(failure, now),
             Ok(()) if !self.by_share => self.failures_since_sign = None,
             Ok(()) => {}
         }
@@ -280,8 +338,6 @@ impl Watch {
             }
         }
         self.state = new;
-        self.since = wall;
-        self.changed = now;
         self.against = 0;
         true
     }
@@ -307,8 +363,7 @@ mod tests {
     fn bad() -> Result<(), Failure> {
         Err(Failure {
             why: "refused".to_owned(),
-            lacks_greeting: false,
-            is_after_login: false,
+            kind: FailureKind::Other,
         })
     }
 

@@ -52,6 +52,8 @@ pub enum Decision {
     GoingDown,
     /// Health has taken it down.
     Down,
+    /// Health has taken it down for this error, after the fence command has succeeded.
+    Fenced(String),
     /// Health has taken it down, and does not bring it back though it is good, or nobody knows any more.
     ReturnBlocked(Obstacle),
     /// Health has taken it down too often. It is good, and comes back if it stays so for this many seconds.
@@ -111,6 +113,7 @@ capacity: Capacity { serving, needed, .. },
             Decision::Unfenced(status) => write!(f, "not fenced: {status}"),
             Decision::GoingDown => f.write_str("being taken down"),
             Decision::Down => f.write_str("down by health"),
+            Decision::Fenced(error) => write!(f, "down by health, and fenced: {error}"),
             Decision::ReturnBlocked(Obstacle::Unchecked) => f.write_str(
                 "down by health, and no check concerns it any more: homing backend enable brings it back",
             ),
@@ -155,6 +158,7 @@ impl Decision {
             | Decision::StaleStandby
             | Decision::ReturnBlocked(_) => Level::Warning,
             Decision::Down
+            | Decision::Fenced(_)
             | Decision::HoldDown(_)
             | Decision::SlowStart(_)
             | Decision::ManualOverride => Level::Info,
@@ -176,6 +180,7 @@ impl Decision {
             Decision::Unfenced(_) => "fence-pending",
             Decision::GoingDown => "falling",
             Decision::Down
+            | Decision::Fenced(_)
             | Decision::ReturnBlocked(_)
             | Decision::HoldDown(_)
             | Decision::StaleStandby => "down",

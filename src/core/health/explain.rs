@@ -1,7 +1,7 @@
 //! Tells operators what state a backend is in, and why it does not leave it. No transition depends on this.
 
 use super::observation::{BackendState, Observation};
-use super::{Backend, Decision, Health, Obstacle, Probe, State, Verdict, View};
+use super::{Backend, Decision, FailureKind, Health, Obstacle, Probe, State, Verdict, View};
 use homing_wire::health::{RecoveryException, STEPS};
 use homing_wire::identity::BackendId;
 
@@ -82,7 +82,9 @@ impl Health {
     fn explain_down(&self, observed: &Observation<'_>) -> Decision {
         match self.tier_obstacle() {
             _ if !observed.is_checked => Decision::ReturnBlocked(Obstacle::Unchecked),
-            _ if observed.vote != Verdict::Good => Decision::Down,
+            _ if observed.vote != Verdict::Good => self
+                .fenced_for(observed.id)
+                .map_or(Decision::Down, Decision::Fenced),
             _ if observed.is_stale_standby => Decision::StaleStandby,
             Some(obstacle) => Decision::ReturnBlocked(obstacle),
             None if observed.hold_down > 0 => Decision::HoldDown(observed.hold_down),
@@ -102,15 +104,18 @@ impl Health {
         let against = tally.failed + tally.not_accepting;
         let is_disputed = tally.good > 0 && (1..self.quorum(view)).contains(&against);
         let mut watches = self.watches.range(Probe::all_of(id));
+        // A rejected check is no reason to disable the backend.
         let only_alerts = watches.any(|(probe, watch)| {
-            !self.policy.checks[probe.check].failover && watch.state == State::Down
+            !self.policy.checks[probe.check].failover
+                && watch.state == State::Down
+                && watch.last_failure != FailureKind::Rejected
         });
         Some(match self.decisions.get(&id)? {
             Decision::ManualOverride if !backend.down => RecoveryException::HeldUp,
             Decision::ManualOverride | Decision::Disabled => RecoveryException::HeldDown,
             // The primary runs no mail server until its failback.
             Decision::ReturnBlocked(_) if backend.is_dormant => return None,
-            Decision::Down
+            Decision::Down | Decision::Fenced(_)
                 if self.lacking_quorum(self.now).is_some()
                     && self.verdict(id).0 == Verdict::Good =>
             {

@@ -98,7 +98,7 @@ impl Health {
         match (self.marks.get(id).kind, self.consensus(id, view, now)) {
             (Kind::Falling, _) => !self
                 .fence_status(id, backend, now)
-                .is_some_and(|status| status.is_failure()),
+                .is_some_and(|status| status.is_lasting()),
             (Kind::Held, _) | (_, Verdict::Good | Verdict::NotAccepting) => false,
             (_, Verdict::Failed) => self.floor(id, backend, capacities, view).is_none(),
             (_, Verdict::Unknown) => {

@@ -20,6 +20,7 @@
 //! | [`weights`] | the weights of a slow start |
 //! | `shared_failures` | checks that fail at too many backends at once |
 //! | `not_accepting` | backends that are full, and keep their sessions |
+//! | `rejections` | checks whose password or certificate is rejected |
 //! | `probe_budget` | how many sessions the probes of such a backend may cost |
 //! | `flush` | when the users of a backend that is down leave it |
 //! | `standby` | when a standby lifts the floor |
@@ -56,6 +57,7 @@ mod overrides;
 mod probe_budget;
 mod quorum;
 mod recalled;
+mod rejections;
 mod relapse;
 pub mod rows;
 mod shared_failures;
@@ -67,7 +69,7 @@ pub mod weights;
 #[cfg(test)]
 mod tests;
 
-pub use check::{Failure, Rhythm, State, Watch};
+pub use check::{Failure, FailureKind, Rhythm, State, Watch};
 pub use decision::{Decision, Obstacle};
 pub use fence::FenceStatus;
 pub use floor::Capacity;
@@ -140,7 +142,7 @@ pub struct Backend {
     pub is_drained: bool,
     /// When `down` last changed; 0: never, or not known.
     pub changed: Wall,
-    /// Users that the backend has; may count some that have just expired.
+    /// Users that the backend has; may count some that have just expired. Only read while it is down or drained.
     pub users: u64,
     /// The protocols in which clients are logged in there through this proxy. Behind Dovecot's login processes they are
     /// unknown, and count as IMAP.
@@ -185,6 +187,15 @@ pub enum Step {
         backend: BackendId,
         /// When the command must be killed.
         until: Mono,
+        /// Health has taken the backend down before, and it has failed again soon after its return.
+        is_relapse: bool,
+    },
+    /// The fence command has succeeded at some proxy. An operator's `overrule` is no such success.
+    Fenced {
+        /// The backend that was fenced.
+        backend: BackendId,
+        /// The backend's processes and connections that are older than this have ended. It may be on again.
+        began: Mono,
     },
     /// Kill the fence command. [`Health::fence_ended`] must still follow.
     KillFence,
@@ -233,6 +244,7 @@ pub struct Health {
     flushes: BTreeMap<BackendId, flush::FlushState>,
     shared_failures: shared_failures::SharedFailures,
     relapses: BTreeMap<BackendId, relapse::Relapses>,
+    rejections: rejections::Rejections,
     fence: fence::Fence,
     /// The tags that are logged as having no backend left.
     exhausted_tags: BTreeSet<Vec<u8>>,
@@ -264,6 +276,7 @@ impl Health {
             flushes: BTreeMap::new(),
             shared_failures: shared_failures::SharedFailures::default(),
             relapses: BTreeMap::new(),
+            rejections: rejections::Rejections::default(),
             fence: fence::Fence::default(),
             exhausted_tags: BTreeSet::new(),
             overrides: BTreeMap::new(),
@@ -280,6 +293,10 @@ impl Health {
         if self.policy.checks != policy.checks {
             self.watches.clear();
             self.shared_failures = shared_failures::SharedFailures::default();
+            self.rejections = rejections::Rejections::default();
+        }
+        if policy.floor < self.policy.floor {
+            self.end_boot_times();
         }
         self.policy = policy;
     }
@@ -359,6 +376,9 @@ impl Health {
         {
             self.note_sign_of_life(probe.backend, plan.protocol, Some(plan.port), now);
         }
+        let is_excused =
+            self.watches.contains_key(&probe) && self.note_rejection(probe, &result, now, wall);
+        let result = if is_excused { Ok(()) } else { result };
         let Some(watch) = self.watches.get_mut(&probe) else {
             return;
         };
@@ -369,25 +389,27 @@ impl Health {
         if says(watch) != said {
             self.news += 1;
         }
-        if !changed {
+        if !changed || is_excused {
             return;
         }
-        let (ip, name) = (probe.backend, &plan.name);
-        let step = match watch.state {
-            State::Down => {
-                let why = watch.error.as_deref().unwrap_or_default();
-                let mut text = format!("health: backend {ip} fails check {name}: {why}");
-                if !plan.failover {
-                    text.push_str(" (failover = false: the backend stays in service)");
-                }
-                Step::Say(Level::Warning, text)
-            }
-            _ => Step::Say(
-                Level::Info,
-                format!("health: backend {ip} passes check {name}"),
-            ),
-        };
-        self.steps.push(step);
+        if watch.state != State::Down {
+            return self.log_pass(probe);
+        }
+        let why = watch.error.as_deref().unwrap_or_default();
+        let mut text = format!(
+            "health: backend {} fails check {}: {why}",
+            probe.backend, plan.name
+        );
+        if !plan.failover {
+            text.push_str(" (failover = false: the backend stays in service)");
+        }
+        self.steps.push(Step::Say(Level::Warning, text));
+    }
+
+    fn log_pass(&mut self, probe: Probe) {
+        let name = &self.policy.checks[probe.check].name;
+        let text = format!("health: backend {} passes check {name}", probe.backend);
+        self.steps.push(Step::Say(Level::Info, text));
     }
 
     /// A probe could not be begun, for a reason that is not the backend's.
@@ -409,6 +431,13 @@ impl Health {
             .any(|(_, watch)| watch.in_trouble().is_some())
     }
 
+    /// Whether this check makes the proxy vote `failed`.
+    fn votes_failed(&self, probe: Probe, watch: &Watch) -> bool {
+        watch.says() == Verdict::Failed
+            && !self.shared_failures.discards(probe)
+            && !self.is_full(probe, watch)
+    }
+
     /// Our own verdict about a backend, since when, and why. Checks that fail at too many backends have no part in it.
     pub fn verdict(&self, backend: BackendId) -> (Verdict, Wall, &str) {
         let (mut good, mut since) = (None, Wall::default());
@@ -423,7 +452,7 @@ impl Health {
                 Verdict::Failed if self.is_full(probe, watch) => {
                     full = Some((Verdict::NotAccepting, watch.since, why));
                 }
-                Verdict::Failed if !self.shared_failures.is_premature(probe) => {
+                _ if self.votes_failed(probe, watch) => {
                     return (Verdict::Failed, watch.since, why);
                 }
                 says => good = Some(says == Verdict::Good && good != Some(false)),
@@ -505,6 +534,7 @@ impl Health {
         self.recheck_enabled(&view);
         self.forget_flushes(&view);
         self.find_shared_failures(&view, now);
+        self.grant_boot_times(&view);
         self.log_exhausted_tags(&view);
         self.count_relapses(&view, now);
         self.decide(&view);

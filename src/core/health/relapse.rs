@@ -55,6 +55,13 @@ impl Health {
         self.relapses.retain(|id, _| is_there(id));
     }
 
+    /// Whether the present failure of a backend is a relapse, or will count as one when the backend is down.
+    pub(super) fn is_relapse(&self, id: BackendId) -> bool {
+        self.relapses
+            .get(&id)
+            .is_some_and(|known| known.back.is_some() || known.count > 0)
+    }
+
     /// For how many more seconds a backend that is good again stays down, since it has failed again too often. Not
     /// while one that takes users in its place has failed.
     pub(super) fn hold_down(

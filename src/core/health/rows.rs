@@ -1,8 +1,9 @@
 //! What an operator is shown: one row for each check of each backend. The commands, the HTTP interface and
 //! metrics show the same.
 
+use super::rejections::Rejection;
 use super::votes::{Insight, Tally};
-use super::{Decision, Health, Kind, Mark, MarkLine, Probe, State, Watch};
+use super::{Decision, FailureKind, Health, Kind, Mark, MarkLine, Probe, State, Watch};
 use crate::times::Took;
 use crate::{Mono, Wall};
 use homing_wire::health::RecoveryException;
@@ -31,6 +32,8 @@ pub struct Row {
     pub is_failing: bool,
     /// The last failure came after an accepted login.
     pub fails_after_login: bool,
+    /// The last failure was a rejected password or certificate, which says nothing of users' logins.
+    pub is_rejected: bool,
     /// What all proxies say of the backend, by all of their checks, this one included.
     pub tally: Tally,
     /// The votes on the backend, without this proxy's.
@@ -76,7 +79,9 @@ impl Health {
                 error: watch.and_then(|watch| watch.error.clone()),
                 took: watch.and_then(|watch| watch.times.took()),
                 is_failing: watch.is_some_and(|watch| watch.in_trouble().is_some()),
-                fails_after_login: watch.is_some_and(|watch| watch.fails_after_login),
+                fails_after_login: watch
+                    .is_some_and(|watch| watch.last_failure == FailureKind::AfterLogin),
+                is_rejected: watch.is_some_and(|watch| watch.last_failure == FailureKind::Rejected),
                 tally: self.tally(id, now),
                 others: self.votes.tally(id, Insight::default(), now),
                 quorum,
@@ -88,11 +93,12 @@ impl Health {
             })
         };
         let of_check = |(probe, watch): (&Probe, &Watch)| {
-            row(
-                probe.backend,
-                &self.policy.checks[probe.check].name,
-                Some(watch),
-            )
+            let plan = &self.policy.checks[probe.check];
+            let mut row = row(probe.backend, &plan.name, Some(watch))?;
+            if let Some(rejection) = self.rejections.checks.get(probe) {
+                row.show_rejection(rejection, plan.rhythm.fall);
+            }
+            Some(row)
         };
         let is_unchecked = |line: &MarkLine| {
             line.mark.is_down_by_health() && self.watches_of(line.backend).next().is_none()
@@ -119,6 +125,22 @@ impl State {
 }
 
 impl Row {
+    /// Shows a rejection as the failure that it is, whether or not it votes.
+    fn show_rejection(&mut self, rejection: &Rejection, fall: u32) {
+        if self.is_failing && !self.is_rejected {
+            return;
+        }
+        self.is_failing = true;
+        self.is_rejected = true;
+        self.fails_after_login = false;
+        self.error = Some(rejection.why.clone());
+        if rejection.count >= fall {
+            self.state = State::Down;
+            self.since = rejection.since;
+            self.changed = Some(rejection.began);
+        }
+    }
+
     /// Who decides about the backend's state: `auto`, `health` (which has it down, or is bringing it back) or
     /// `hand`.
     pub fn set_by(&self) -> &'static str {

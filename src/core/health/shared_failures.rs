@@ -71,9 +71,17 @@ impl SharedFailures {
         self.discarded.get(&probe) == Some(&Discard::Shared)
     }
 
-    /// Whether it is too early to say that a backend fails a check.
-    pub(super) fn is_premature(&self, probe: Probe) -> bool {
-        self.discarded.get(&probe) == Some(&Discard::Premature)
+    /// All checks that are left out.
+    pub(super) fn left_out(&self) -> impl Iterator<Item = Probe> {
+        self.discarded
+            .keys()
+            .copied()
+            .filter(|&probe| self.leaves_out(probe))
+    }
+
+    /// Whether a check is left out, or it is too early to say that the backend fails it.
+    pub(super) fn discards(&self, probe: Probe) -> bool {
+        self.discarded.contains_key(&probe)
     }
 }
 

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{MAX_BACKENDS, Verdict};
 use crate::Mono;
-use homing_wire::health::{DefaultCheck, KNOWS_FENCE, KNOWS_NOT_ACCEPTING, KNOWS_SESSIONS, Line};
+use homing_wire::health::{
+    DefaultCheck, FenceDelay, KNOWS_FENCE, KNOWS_NOT_ACCEPTING, KNOWS_SESSIONS, Line, UserLogins,
+};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
@@ -25,6 +27,9 @@ struct Peer {
     alive: BTreeSet<BackendId>,
     /// The protocols of the proxy's sessions at each backend.
     sessions: BTreeMap<BackendId, BTreeSet<String>>,
+    /// Its users' logins at the backends that reject its checks.
+    logins: BTreeMap<BackendId, UserLogins>,
+    fence_delays: BTreeMap<BackendId, Option<FenceDelay>>,
     joined: bool,
     neighbours: Vec<(MemberId, bool)>,
     /// The minor number of the proxy's protocol version.
@@ -128,7 +133,20 @@ impl Votes {
                     peer.sessions.insert(*backend, protocols.clone());
                 }
             }
+            Line::Logins(backend, logins) => {
+                if peer.votes.contains_key(backend) {
+                    peer.logins.insert(*backend, logins.clone());
+                }
+            }
+            Line::FenceDelay(backend, delay) => {
+                if peer.fence_delays.len() < MAX_BACKENDS || peer.fence_delays.contains_key(backend)
+                {
+                    peer.fence_delays.insert(*backend, *delay);
+                }
+            }
             Line::Gone(backend) => {
+                peer.logins.remove(backend);
+                peer.fence_delays.remove(backend);
                 peer.sessions.remove(backend);
                 peer.votes.remove(backend);
                 peer.alive.remove(backend);
@@ -259,6 +277,23 @@ impl Votes {
             let mut protocols = peer.sessions.get(&backend).into_iter().flatten();
             peer.minor < KNOWS_SESSIONS || protocols.any(|protocol| matters(protocol))
         })
+    }
+
+    /// What the proxies whose votes count say of their users' logins at a backend.
+    pub fn logins_at(&self, backend: BackendId, now: Mono) -> impl Iterator<Item = &UserLogins> {
+        self.fresh(now)
+            .filter_map(move |(_, peer)| peer.logins.get(&backend))
+    }
+
+    /// For each proxy that votes `failed`, its delay of the fence command.
+    pub fn fence_delays(
+        &self,
+        backend: BackendId,
+        now: Mono,
+    ) -> impl Iterator<Item = Option<FenceDelay>> {
+        self.fresh(now)
+            .filter(move |(_, peer)| peer.votes.get(&backend) == Some(&Verdict::Failed))
+            .map(move |(_, peer)| *peer.fence_delays.get(&backend)?)
     }
 
     /// Whether a proxy of 1.1.0 or before votes `failed`.

@@ -10,10 +10,42 @@ use crate::backend_dialogue::{
 use crate::dialogue::backend::{BackendQuirks, StartTls};
 pub use crate::protocol::CheckProtocol as Protocol;
 use crate::sasl::{Credentials, Mechanism};
-use crate::text::shown;
+use crate::text::{code_and_text, is_one_of, shown, split_word};
 
 /// This many characters of a backend's words are shown.
 const MAX_QUOTED_CHARS: usize = 120;
+
+/// The response codes of IMAP and POP3 that concern one account (RFC 5530, RFC 3206).
+const ACCOUNT_CODES: [&str; 6] = [
+    "AUTHENTICATIONFAILED",
+    "AUTHORIZATIONFAILED",
+    "EXPIRED",
+    "CONTACTADMIN",
+    "NONEXISTENT",
+    "AUTH",
+];
+
+/// Whether the backend has rejected the check's account or password. A temporary failure is no rejection.
+pub fn is_rejection(error: &DialogueError) -> bool {
+    let DialogueError::Response {
+        awaited: Awaited::Challenge | Awaited::Login,
+        response: Response::Refused,
+        line,
+    } = error
+    else {
+        return false;
+    };
+    let (first, rest) = split_word(line.trim_ascii());
+    let (status, words) = if first.starts_with(b"-") {
+        (first, rest)
+    } else {
+        split_word(rest.unwrap_or_default())
+    };
+    let code = split_word(code_and_text(words.unwrap_or_default()).0).0;
+    // Dovecot gives the `reason` of a disabled account as an alert.
+    is_one_of(status, &["NO", "-ERR"])
+        && (is_one_of(code, &["", "ALERT"]) || is_one_of(code, &ACCOUNT_CODES))
+}
 
 /// One check of one backend.
 #[derive(Debug)]
@@ -49,6 +81,11 @@ impl HealthDialogue {
     pub fn awaits_greeting(&self) -> bool {
         let backend = self.backend.as_ref();
         backend.is_none_or(|backend| backend.awaits_greeting() && !backend.is_secured())
+    }
+
+    /// Whether the backend has the password, and has not responded.
+    pub fn awaits_login(&self) -> bool {
+        self.backend.as_ref().and_then(BackendDialogue::awaited) == Some(Awaited::Login)
     }
 
     /// Whether the backend has accepted the login, and has not opened INBOX.

@@ -413,3 +413,36 @@ proptest! {
         prop_assert!(sent.matches('|').count() < 8, "{}", sent);
     }
 }
+
+#[test]
+fn a_rejected_account_differs_from_a_temporary_failure() {
+    for (response, expected) in [
+        ("h NO [AUTHENTICATIONFAILED] Authentication failed.", true),
+        ("h NO [EXPIRED] Password expired", true),
+        ("h NO Login failed.", true),
+        (
+            "h NO [UNAVAILABLE] Temporary authentication failure.",
+            false,
+        ),
+        ("h NO [SERVERBUG] Internal error", false),
+        ("h BAD Error", false),
+        ("* BYE Internal error", false),
+        ("-ERR [AUTH] Authentication failed.", true),
+        ("-ERR", true),
+        ("-ERR [SYS/TEMP] Temporary authentication failure.", false),
+    ] {
+        let (protocol, before) = if response.starts_with('-') {
+            (Protocol::Pop3, &["+OK", POP3_LIST, "+ "][..])
+        } else {
+            (Protocol::Imap, &[GREETING, "+ "][..])
+        };
+        let mut dialogue = Dialogue::new(protocol, false, login(Mechanism::Plain).as_ref());
+        for line in before {
+            assert!(!dialogue.awaits_login());
+            answer(&mut dialogue, format!("{line}\r\n").as_bytes()).unwrap();
+        }
+        assert!(dialogue.awaits_login());
+        let error = answer(&mut dialogue, format!("{response}\r\n").as_bytes()).unwrap_err();
+        assert_eq!(is_rejection(&error), expected, "{response}");
+    }
+}

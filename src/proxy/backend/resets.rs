@@ -19,10 +19,17 @@ pub(crate) enum ResetReason {
     Lease,
     /// Commands were still on their way when the user could log in at another backend.
     Moved,
+    /// The fence command has stopped the backend since the connection was made.
+    BackendFenced,
 }
 
 impl ResetReason {
-    const ALL: [ResetReason; 3] = [ResetReason::Timeout, ResetReason::Lease, ResetReason::Moved];
+    const ALL: [ResetReason; 4] = [
+        ResetReason::Timeout,
+        ResetReason::Lease,
+        ResetReason::Moved,
+        ResetReason::BackendFenced,
+    ];
 
     /// The value of the label `reason`.
     fn label(self) -> &'static str {
@@ -30,6 +37,7 @@ impl ResetReason {
             ResetReason::Timeout => "timeout",
             ResetReason::Lease => "lease",
             ResetReason::Moved => "moved",
+            ResetReason::BackendFenced => "backend_fenced",
         }
     }
 }
@@ -42,6 +50,7 @@ impl fmt::Display for ResetReason {
                  backend and its storage"
             }
             ResetReason::Lease => "this proxy is fenced",
+            ResetReason::BackendFenced => "the fence command has stopped the backend",
             ResetReason::Moved => {
                 "commands were still on their way, and the user may be at another backend already"
             }

@@ -25,8 +25,7 @@ impl Login {
     pub(super) fn record_success(&self, took: Duration, context: &SessionContext<'_>) {
         let outcomes = &context.placement.user_table().outcomes;
         let attempt = self.attempt();
-        outcomes.record(attempt, UserOutcome::Served, context.now);
-        outcomes.clients.remember(attempt.user, self.client_ip());
+        outcomes.record_login(attempt, self.client_ip(), context.now);
         if took > LONG_WAIT && !self.session.is_delay_provokable() {
             outcomes.record(attempt, UserOutcome::Failed(Fault::Slow), context.now);
         }

@@ -281,6 +281,7 @@ impl Relay {
         context.close_backend(EndedConnection {
             stream: self.backend,
             backend: self.entered.live().about.address(),
+            connected: self.entered.live().since,
             sessions: vec![Arc::new(self.entered)],
             scanner: is_open.then_some(self.scanner),
             sends_close_notify: is_open && !is_client_cut,

@@ -36,6 +36,8 @@ pub(super) struct RoutedLink {
     sent_earlier: Option<u64>,
     /// The dialogue knows that it is connected.
     pub is_announced: bool,
+    /// When the dialogue was told that the connection is established.
+    pub announced_at: Option<Mono>,
     /// Nothing more comes from it.
     pub has_finished: bool,
     /// The link's sending side is closed once all is sent.
@@ -62,6 +64,7 @@ impl RoutedLink {
             terms: None,
             sent_earlier: None,
             is_announced: false,
+            announced_at: None,
             has_finished: false,
             is_finishing: false,
             parts_by: None,

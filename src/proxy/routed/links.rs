@@ -183,6 +183,7 @@ impl Client {
         match link.upstream.connected(env.io) {
             Ok(Opening::Plain) => {
                 link.is_announced = true;
+                link.announced_at = Some(env.now);
                 self.tell(Event::Connected(id), env);
             }
             Ok(Opening::Handshake) => {}
@@ -205,6 +206,7 @@ impl Client {
             slot.set_unanswered(false);
         }
         if input.is_secured {
+            link.announced_at = Some(env.now);
             let event = match std::mem::replace(&mut link.is_announced, true) {
                 true => Event::Secured(Peer::Upstream(id)),
                 false => Event::Connected(id),
@@ -290,6 +292,7 @@ impl Client {
         let holds = self.holds.values();
         let sessions = holds.filter_map(|hold| hold.session_at(backend)).collect();
         env.close_backend(EndedConnection {
+            connected: link.announced_at.unwrap_or(env.now),
             stream: link.upstream.into_stream(),
             backend,
             sessions,

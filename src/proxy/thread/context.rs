@@ -57,6 +57,7 @@ impl ThreadResources {
             timers: &mut self.timers,
             unreachable: &self.link.proxy.unreachable,
             backend_kicks: &self.link.proxy.backend_kicks,
+            fenced_backends: &self.link.proxy.fenced_backends,
             now,
         };
         (&mut self.closing, context)
@@ -92,6 +93,7 @@ impl<Common> SessionContext<'_, Common> {
             timers: self.timers,
             unreachable: &self.link.proxy.unreachable,
             backend_kicks: &self.link.proxy.backend_kicks,
+            fenced_backends: &self.link.proxy.fenced_backends,
             now: self.now,
         };
         self.closing.close(ended, &mut context);

@@ -111,3 +111,44 @@ impl FenceResult {
         })
     }
 }
+
+/// Why a failed backend may come back by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum DelayReason {
+    /// The host refuses connections, as while its mail server restarts.
+    Restart,
+    /// The backend has not passed since a shared failure, as while it boots after a power cut.
+    SharedFailure,
+}
+
+/// The time that a failed backend still has before the fence command. Delays are ordered by that time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct FenceDelay {
+    /// 0: only the result of a probe is still awaited.
+    pub seconds: u32,
+    /// Why the backend gets that time.
+    pub reason: DelayReason,
+}
+
+impl FenceDelay {
+    pub(super) fn write(delay: Option<FenceDelay>, out: &mut Vec<u8>) {
+        let word = match delay.map(|delay| delay.reason) {
+            None => "none",
+            Some(DelayReason::Restart) => "restart",
+            Some(DelayReason::SharedFailure) => "shared",
+        };
+        text(word, out);
+        push(delay.map_or(0, |delay| delay.seconds.into()), out);
+    }
+
+    pub(super) fn read(fields: &mut Fields<'_>) -> Result<Option<FenceDelay>, HealthError> {
+        let reason = match fields.next()? {
+            b"none" => None,
+            b"restart" => Some(DelayReason::Restart),
+            b"shared" => Some(DelayReason::SharedFailure),
+            _ => return Err(fields.wrong()),
+        };
+        let seconds = fields.short()?;
+        Ok(reason.map(|reason| FenceDelay { seconds, reason }))
+    }
+}

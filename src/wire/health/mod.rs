@@ -7,11 +7,13 @@
 //! |---|---|
 //! | `default_check` | the checks that a witness takes from a proxy |
 //! | `exception` | why health does not restore the service at a backend |
+//! | `logins` | users' logins at a backend that rejects a check |
 //! | `fence` | the lines of the fence command |
 
 mod default_check;
 mod exception;
 mod fence;
+mod logins;
 #[cfg(test)]
 mod tests;
 
@@ -25,12 +27,13 @@ use crate::identity::BackendId;
 
 pub use default_check::{CheckTls, DefaultCheck};
 pub use exception::RecoveryException;
-pub use fence::{FenceLock, FenceOutcome, FenceResult};
+pub use fence::{DelayReason, FenceDelay, FenceLock, FenceOutcome, FenceResult};
+pub use logins::UserLogins;
 
 /// Major version; another one is refused.
 pub const MAJOR: u32 = 1;
 /// Minor version; another one is understood.
-pub const MINOR: u32 = 5;
+pub const MINOR: u32 = 6;
 /// Minor version from which on a proxy understands [`Line::Acts`].
 pub const KNOWS_ACTS: u32 = 1;
 /// Minor version from which on a proxy knows the fence command and its lines.
@@ -41,6 +44,8 @@ pub const KNOWS_CHECKS: u32 = 3;
 pub const KNOWS_NOT_ACCEPTING: u32 = 4;
 /// Minor version from which on a proxy knows [`Line::Sessions`].
 pub const KNOWS_SESSIONS: u32 = 5;
+/// Minor version from which on a proxy knows [`Line::Logins`] and [`Line::FenceDelay`].
+pub const KNOWS_DELAYS: u32 = 6;
 /// Most bytes of a line, LF included.
 pub const MAX_LINE: usize = 1024;
 /// Most bytes of an error's text; the rest is cut off.
@@ -147,6 +152,10 @@ pub enum Line {
     Alive(BackendId, bool),
     /// The protocols in which the sender has sessions at a backend.
     Sessions(BackendId, BTreeSet<String>),
+    /// What has lately become of users' logins through the sender, at a backend that rejects its check.
+    Logins(BackendId, UserLogins),
+    /// Why the sender does not yet agree to the fence command for a backend that fails. `None`: it does.
+    FenceDelay(BackendId, Option<FenceDelay>),
     /// The sender says nothing of a backend any more.
     Gone(BackendId),
     /// What is remembered of a backend.
@@ -225,6 +234,16 @@ impl Line {
                 let names = Vec::from_iter(protocols.iter().map(String::as_str));
                 text(cut(&names.join(" ")), out);
             }
+            Line::Logins(backend, logins) => {
+                out.extend_from_slice(b"LOGINS");
+                address(backend.released_form(), out);
+                logins.write(out);
+            }
+            Line::FenceDelay(backend, delay) => {
+                out.extend_from_slice(b"FENCE-DELAY");
+                address(backend.released_form(), out);
+                FenceDelay::write(*delay, out);
+            }
             Line::Gone(backend) => {
                 out.extend_from_slice(b"GONE");
                 address(backend.released_form(), out);
@@ -302,6 +321,14 @@ impl Line {
             },
             "ALIVE" => Line::Alive(BackendId::new(fields.address()?), fields.flag()?),
             "SESSIONS" => Line::Sessions(BackendId::new(fields.address()?), fields.words()?),
+            "LOGINS" => Line::Logins(
+                BackendId::new(fields.address()?),
+                UserLogins::read(&mut fields)?,
+            ),
+            "FENCE-DELAY" => Line::FenceDelay(
+                BackendId::new(fields.address()?),
+                FenceDelay::read(&mut fields)?,
+            ),
             "GONE" => Line::Gone(BackendId::new(fields.address()?)),
             "MARK" => Line::Mark(fields.mark()?),
             "RING" => fields.ring()?,
@@ -329,7 +356,9 @@ impl Line {
     }
 }
 
-const WORDS: [&str; 15] = [
+const WORDS: [&str; 17] = [
+    "LOGINS",
+    "FENCE-DELAY",
     "HOMING-HEALTH",
     "VOTE",
     "ALIVE",

@@ -83,6 +83,28 @@ fn any_line() -> impl Strategy<Value = Line> {
                 prop::collection::btree_set("[a-z3]{1,12}", 0..5)
             )
                 .prop_map(|(backend, protocols)| Line::Sessions(backend, protocols)),
+            (
+                any::<(BackendId, bool)>(),
+                prop::collection::btree_set(any::<u32>(), 0..=UserLogins::ENOUGH)
+            )
+                .prop_map(|((backend, has_success), failing)| Line::Logins(
+                    backend,
+                    UserLogins {
+                        has_success,
+                        failing
+                    }
+                )),
+            (
+                any::<(BackendId, u32)>(),
+                prop::option::of(prop_oneof![
+                    Just(DelayReason::Restart),
+                    Just(DelayReason::SharedFailure)
+                ])
+            )
+                .prop_map(|((backend, seconds), reason)| Line::FenceDelay(
+                    backend,
+                    reason.map(|reason| FenceDelay { seconds, reason })
+                )),
             any::<(BackendId, bool)>()
                 .prop_map(|(backend, is_alive)| Line::Alive(backend, is_alive)),
         ],
@@ -139,7 +161,7 @@ fn the_lines_of_the_page() {
     };
     let me = MemberId::new([10, 1, 0, 2].into(), 9090);
     let hello = Line::Hello { minor: MINOR, me };
-    assert_eq!(bytes(&hello), "HOMING-HEALTH\t1\t5\t10.1.0.2\t9090\n");
+    assert_eq!(bytes(&hello), "HOMING-HEALTH\t1\t6\t10.1.0.2\t9090\n");
     assert_eq!(bytes(&Line::Acts(true)), "ACTS\t1\n");
     let mark = MarkLine {
         backend: [10, 2, 0, 11].into(),

@@ -179,7 +179,9 @@ fn refuses(version: Version) {
         });
         homing.wait_state(tier.backend_ip(0), check, "up");
     }
-    homing.wait_down(second, true);
+    // No user has failed, so the fault may be the checks' own.
+    assert_eq!(homing.health(second, CHECKS[0]).decision, "in-service");
+    assert!(!homing.log().contains("health orders"));
 }
 
 /// Both versions accept the login first.
@@ -201,7 +203,7 @@ fn lost_storage_fails_the_logins_of_imap_and_pop3() {
 }
 
 /// Gives the only password database of a Dovecot another password than the site's.
-fn change_password(site: &Site, dovecot: &mut Dovecot) {
+pub fn change_password(site: &Site, dovecot: &mut Dovecot) {
     dovecot.stop();
     let text = fs::read_to_string(dovecot.config()).unwrap();
     assert!(text.contains(&site.password));

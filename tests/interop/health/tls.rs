@@ -157,9 +157,10 @@ fn certificates_are_verified(version: Version) {
             assert!(health.error.contains(fault), "{ip} {check}: {health:?}");
         }
     }
-    // Three of four have failed together, and two must serve: what they share may be at fault.
     wait_until("health says why it does nothing", PATIENCE, || {
-        homing.log().contains("none is taken down for check imaps")
+        homing
+            .log()
+            .contains("no failover unless users' logins fail there too")
     });
     assert_eq!(homing.down(), Vec::<std::net::Ipv4Addr>::new());
 }

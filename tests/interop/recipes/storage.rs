@@ -1,5 +1,5 @@
-//! The site of docs/start/three-proxies.md loses its storage. Only paths and the listeners' addresses differ from the
-//! pages, since all hosts are one machine.
+//! The site of docs/start/three-proxies.md loses its storage. Paths and the listeners' addresses differ from the
+//! pages, since all hosts are one machine. The storage check runs twice as often: `make test-ordinary-days` has its pace.
 
 use std::fs;
 use std::thread;
@@ -15,6 +15,7 @@ use super::{machine, monitoring};
 const BACKENDS: [&str; 2] = ["10.2.0.11", "10.2.0.12"];
 const USERS: &str = "ann@example.org:{PLAIN}secret:8:8::/srv/mail/ann\n\
                      health@example.org:{PLAIN}long-random-password:8:8::/nonexistent\n";
+const REPORT_ONLY: &str = "failover = false\n";
 
 /// Puts a directory of the site in the place of a backend's /srv/mail.
 fn mount(site: &Site, backend: &str, directory: &str) {
@@ -62,6 +63,13 @@ fn start_backend(site: &Site, address: &str, version: Version, original: &str) -
     })
 }
 
+/// The table that the start pages append.
+fn storage_check() -> String {
+    let tables = block("docs/guides/health-checks.md", "toml", "password_file");
+    let last = tables.rfind("[[health_check]]").expect("a table");
+    tables[last..].replace("20 s", "10 s")
+}
+
 fn start_proxy(host: u8) -> Homing {
     let mut settings = block("docs/start/three-proxies.md", "toml", "proxies =")
         .replace("*:24", &format!("10.1.0.{host}:24"))
@@ -74,7 +82,7 @@ fn start_proxy(host: u8) -> Homing {
             &format!("address = \"10.1.0.{host}:{port}\"\n{line}"),
         );
     }
-    machine::start_homing(&[&settings])
+    machine::start_homing(&[&settings, &storage_check()])
 }
 
 fn opens_inbox() -> bool {
@@ -144,7 +152,7 @@ fn start_hosts(site: &Site) -> ([Dovecot; 2], [Homing; 3]) {
 }
 
 #[test]
-fn lost_storage_causes_a_failover_and_then_a_page() {
+fn a_lost_mount_pages_until_the_operator_moves_its_users() {
     if !machine::enter() {
         return;
     }
@@ -158,12 +166,13 @@ fn lost_storage_causes_a_failover_and_then_a_page() {
 
     mount(&site, BACKENDS[own], "empty");
     assert!(!opens_inbox());
-    wait_for_status(&proxies[0], 1, &format!("{} out of service", BACKENDS[own]));
+    wait_for_page(&proxies[0]);
+    machine::command(&proxies[0], &format!("backend disable {}", BACKENDS[own]));
     wait_until("ann's INBOX at the other backend", PATIENCE, opens_inbox);
 
-    mount(&site, BACKENDS[1 - own], "empty");
-    assert!(!opens_inbox());
-    wait_for_page(&proxies[0]);
+    mount(&site, BACKENDS[own], "storage");
+    machine::command(&proxies[0], &format!("backend enable {}", BACKENDS[own]));
+    wait_for_status(&proxies[0], 0, "Yes");
 }
 
 #[test]
@@ -190,8 +199,7 @@ fn edit_and_reload(proxies: &[Homing], edit: impl Fn(String) -> String) {
 
 /// The steps of docs/guides/health-checks.md. One backend keeps the old password longer, as with an auth cache.
 #[test]
-fn a_new_password_fences_no_backend_and_lost_storage_does() {
-    const REPORT_ONLY: &str = "failover = false\n";
+fn a_new_password_fences_no_backend_and_lost_storage_does_once_the_check_is_armed() {
     if !machine::enter() {
         return;
     }
@@ -216,7 +224,6 @@ fn a_new_password_fences_no_backend_and_lost_storage_does() {
     };
     let [prompt, late] = BACKENDS;
 
-    edit_and_reload(&proxies, |text| text + REPORT_ONLY);
     set_password(prompt);
     machine::install("/etc/homing/health-password", "new-password\n");
     edit_and_reload(&proxies, |text| text);
@@ -240,4 +247,8 @@ fn a_new_password_fences_no_backend_and_lost_storage_does() {
     wait_for_status(&proxies[0], 1, &format!("{prompt} out of service"));
     assert_eq!(machine::shell("sort -u /etc/homing/fenced").trim(), prompt);
     wait_until("ann's INBOX", PATIENCE, opens_inbox);
+
+    mount(&site, late, "empty");
+    assert!(!opens_inbox());
+    wait_for_page(&proxies[0]);
 }

@@ -666,6 +666,7 @@ pub static SITUATIONS: &[Situation] = &[
                     protocols: vec!["lmtp".to_owned()],
                     other_logins_pass: true,
                     is_after_login: false,
+                    is_rejected: false,
                 }
             });
         },
@@ -942,6 +943,28 @@ pub static SITUATIONS: &[Situation] = &[
         AllBackends,
         |stage| (0..3).for_each(|backend| stage.fail_checks(backend, BackendUse::InUse, false)),
     ),
+    fault(
+        "the check's account expires at night, and two users mistype",
+        AtRisk,
+        Cause::ChecksFail,
+        AllBackends,
+        |stage| {
+            stage.users.fate = |_| None;
+            stage.incident = |moment| moment.reject(2, 2, true);
+            (0..3).for_each(|backend| stage.reject_check(backend));
+        },
+    ),
+    fault(
+        "the check and the users of a webmail are rejected",
+        Partly,
+        Cause::ChecksFail,
+        Backend(1),
+        |stage| {
+            stage.users.fate = |visit| (visit.backend != 1).then_some(Served);
+            stage.incident = |moment| moment.reject(3, 1, true);
+            stage.reject_check(1);
+        },
+    ),
     harmless("drained backend is unmounted", |stage| {
         stage.lose_storage(1, BackendUse::Unused);
         stage.users.fate = |visit| (visit.backend != 1).then_some(Served);
@@ -986,6 +1009,26 @@ pub static SITUATIONS: &[Situation] = &[
         stage.users.protocols = &["lmtp"];
         stage.incident = |moment| moment.reject(20, 20, true);
     }),
+    harmless("closed accounts, while one proxy serves others", |stage| {
+        stage.users.fate = |visit| (visit.proxy == 0).then_some(Served);
+        stage.incident = |moment| moment.reject(7, 7, true);
+    }),
+    harmless("closed accounts at night", |stage| {
+        stage.history = &[("closed accounts, while one proxy serves others", 30)];
+        stage.users.fate = |_| None;
+        stage.incident = |moment| moment.reject(7, 7, true);
+    }),
+    fault(
+        "backend with closed accounts has lost its users",
+        Partly,
+        Cause::LoginsRejected,
+        Backend(1),
+        |stage| {
+            stage.history = &[("closed accounts, while one proxy serves others", 30)];
+            stage.users.fate = |visit| (visit.backend != 1).then_some(Served);
+            stage.incident = |moment| moment.reject(13, 13, true);
+        },
+    ),
     harmless("users restored, and traffic dips", |stage| {
         stage.history = &[("backend has lost its users", 30), ("healthy", 2)];
         stage.users.fate = |_| None;

@@ -142,7 +142,7 @@ impl Moment<'_> {
         let turn = self.second * 3 + self.proxy as u64;
         let client = IpAddr::from([203, 0, 113, 10 + (turn % addresses) as u8]);
         let attempt = Attempt {
-            user: (turn % users) as u32,
+            user: 1 + (turn % users) as u32,
             backend: Some(backend(1)),
             protocol: "imap",
         };
@@ -155,13 +155,7 @@ impl Moment<'_> {
 
 impl Stage {
     pub fn healthy() -> Stage {
-        let backends = (0..3).map(|index| BackendEvidence {
-            id: backend(index),
-            usage: BackendUse::InUse,
-            users: 20,
-            check: CheckResult::Passes,
-            exception: None,
-        });
+        let backends = (0..3).map(|index| BackendEvidence::healthy(backend(index), 20));
         let proxy = ProxyEvidence {
             backends: backends.collect(),
             checked_protocols: ["imap".to_owned()].into(),
@@ -228,6 +222,7 @@ impl Stage {
                 protocols: vec!["imap".to_owned()],
                 other_logins_pass: false,
                 is_after_login: false,
+                is_rejected: false,
             };
         });
     }
@@ -238,6 +233,16 @@ impl Stage {
         self.each_proxy(|proxy| {
             if let CheckResult::Fails { is_after_login, .. } = &mut proxy.backends[backend].check {
                 *is_after_login = true;
+            }
+        });
+    }
+
+    /// The backend rejects the password of its check.
+    pub fn reject_check(&mut self, backend: usize) {
+        self.fail_checks(backend, BackendUse::InUse, false);
+        self.each_proxy(|proxy| {
+            if let CheckResult::Fails { is_rejected, .. } = &mut proxy.backends[backend].check {
+                *is_rejected = true;
             }
         });
     }
@@ -340,12 +345,17 @@ impl Model {
             }
         }
         if stage.is_upgraded {
-            model.logs = model.logs.each_ref().map(upgraded);
+            model.upgrade();
         }
         for &(name, seconds) in stage.history {
             model.run(&super::situation(name).stage(), seconds);
         }
         model
+    }
+
+    /// Upgrades all proxies.
+    pub fn upgrade(&mut self) {
+        self.logs = self.logs.each_ref().map(upgraded);
     }
 
     /// Lets the clients come for `seconds`, and then asks for the verdict.
@@ -447,10 +457,15 @@ impl Model {
                 outcomes: self.logs[index].rows(Mono(self.now * Mono::SECOND)),
                 earlier_outcomes: self.logs[index].earlier_rows(Mono(self.now * Mono::SECOND)),
                 rejected_logins: self.logs[index].rejected_logins(Mono(self.now * Mono::SECOND)),
+                quiet_backends: self.logs[index].quiet_backends(Mono(self.now * Mono::SECOND)),
                 knows_clients: !self.logs[index].clients.is_empty(),
                 proven_services: self.logs[index].proven_services(),
                 ..state.clone()
             };
+            for backend in &mut evidence.backends {
+                backend.failing_users =
+                    self.logs[index].failing_users(backend.id, Mono(self.now * Mono::SECOND));
+            }
             let faults = self.logs[index]
                 .listener_faults
                 .lock()

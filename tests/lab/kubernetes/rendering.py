@@ -131,6 +131,7 @@ def check_storage_check() -> None:
         settings = configuration(render(values))
         expect(settings.count("[[health_check]]") == count, f"not {count} health checks: {settings}")
         expect('health/password"\nfailover = false' in settings, "an untried storage check causes failovers")
+        expect('"storage"\ninterval = "20 s"\ntimeout = "20 s"' in settings, "a short stall fails the storage check")
 
 
 def check_usual_values() -> None:

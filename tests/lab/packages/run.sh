@@ -3,8 +3,9 @@
 # beside a real Dovecot, used, upgraded, removed and purged. Beside these, the pages of docs/start on a whole site.
 # Needs root and debootstrap.
 #
-#   tests/lab/packages/run.sh PACKAGE.deb [bookworm|trixie|start|tuning]
+#   tests/lab/packages/run.sh PACKAGE.deb [bookworm|trixie|start|tuning|days]
 #
+#   EVENTS            for `days`, which runs only when it is named: some of the events of tests/lab/days
 #   HOMING_RELEASED   an older package: upgraded from under load, with sockets elsewhere than the package has them
 #   HOMING_RELEASED_ENDS_SESSIONS   not empty: that package cannot hand its sessions over
 #
@@ -657,6 +658,8 @@ steps() {
 . "$here/start.sh"
 # shellcheck source=tests/lab/packages/tuning.sh
 . "$here/tuning.sh"
+# shellcheck source=tests/lab/packages/days.sh
+. "$here/days.sh"
 
 # The installed demo needs neither root nor the source.
 run_demo() {
@@ -726,11 +729,18 @@ for release in $releases; do
     case $release in
     start) test_start ;;
     tuning) test_tuning ;;
+    days) test_days ;;
     *) test_release "$release" ;;
     esac &
     running="$running $!"
 done
 tests=$running
+# The ordinary days test the program, in whatever package.
+if [ "$releases" = days ]; then
+    wait $tests
+    running=
+    exit
+fi
 lintian --fail-on error,warning --tag-display-limit 0 "$package" > "$scratch/lint" 2>&1 &
 lint_pid=$!
 running="$running $lint_pid"

@@ -136,6 +136,17 @@ add_delivery_settings() {
     } >> "/proc/$mta/root/etc/postfix/main.cf"
 }
 
+# add_checks FIRST HOST...: the page links to the two tables of the storage check. Appends them, from number FIRST on.
+add_checks() {
+    first=$1
+    shift
+    must grep -qF '](../guides/health-checks.md#the-storage-check)' "$here/../../../$page"
+    for machine in "$@"; do
+        block guides/health-checks.md "The storage check" toml |
+            awk -v first="$first" '/^\[\[/ { table++ } table >= first' >> "/proc/$machine/root/etc/homing/homing.toml"
+    done
+}
+
 # opens_dashboard HOST TOKEN [OPTION OF CURL...]: the page's address has the dashboard, and the token gets its verdict.
 opens_dashboard() {
     machine=$1 token=$2
@@ -183,8 +194,11 @@ is_back() {
     on "$proxy2" in_it homing status 2> /dev/null | grep -q "^$1 .* up "
 }
 
+# Whether each backend has passed it at some proxy. The first probe of one proxy may take 20 s to begin.
 passes_storage_check() {
-    [ "$(on "$proxy1" in_it homing backend health | grep -Ec 'storage[[:space:]]+up')" = 2 ]
+    for machine in $proxy1 $proxy2 $proxy3; do
+        on "$machine" in_it homing backend health
+    done | awk '/storage[[:space:]]+up/ && !seen[$1]++ { passed++ } END { exit passed != 2 }'
 }
 
 install_page() {
@@ -218,10 +232,11 @@ one_proxy_page() {
     take "user show"
     must grep -q "$address" "$work/said"
     take_until_as_shown "homing status"
-    take "userdb {" "userdb health" health-user "failover = false" health-password
-    wait_for "the storage check" passes_storage_check
-    must test -d "$HOST_MAIL/health-backend3" -a -d "$HOST_MAIL/health-backend4"
-    take "sed -i"
+    take "userdb {" "userdb health" health-user
+    add_checks 1 "$proxy1"
+    take health-password
+    # Its first probe may take 20 s to begin. The next page has the same table, and sees it pass.
+    wait_for "the storage check" on "$proxy1" in_it sh -c 'homing backend health | grep -q storage'
     take_at_terminal "check --login"
     compare_output
     take http_tokens "homing upgrade"
@@ -233,7 +248,9 @@ one_proxy_page() {
 
 three_proxies_page() {
     open_page three-proxies.md
-    take proxies "service lmtp" "restart dovecot" tokens "homing check"
+    take proxies
+    add_checks 2 "$proxy1" "$proxy2" "$proxy3"
+    take "service lmtp" "restart dovecot" tokens "homing check"
     take_until_as_shown "proxy list"
     for backend in 10.2.0.11 10.2.0.12; do wait_for "backend $backend" is_back "$backend"; done
     take virtual_transport sendmail
@@ -254,6 +271,8 @@ three_proxies_page() {
     wait_for "return of the backend" is_back "$address"
     take_at_terminal --all-backends
     compare_output
+    wait_for "the storage check" passes_storage_check
+    must test -d "$HOST_MAIL/health-backend3" -a -d "$HOST_MAIL/health-backend4"
     close_page
 }
 
@@ -294,20 +313,26 @@ connects() {
     nsenter -t "$1" -n python3 -c 'import socket, sys; socket.create_connection(sys.argv[1].split(":"), 1)' "$2" 2> /dev/null
 }
 
-production_page() {
+# The steps of the production example, up to its checks.
+build_production() {
     open_page production.md
     take "proxy certificates"
     copy_files
     take "ssl = required" ssl_cert ssl_server_cert_file "restart dovecot"
-    take proxies "table inet" "check --security" "listen imap" "restart haproxy"
+    take proxies
+    add_checks 2 "$proxy1" "$proxy2" "$proxy3"
+    take tls_name "table inet" "check --security" "listen imap" "restart haproxy"
     cp "/proc/$proxy1/root/usr/share/homing/homing-alerts.yml" "/proc/$monitor/root/etc/prometheus/"
     wait_for "three proxies that serve" all_serve
-    wait_for "a login through HAProxy" reads_mail mail.example.org
     add_delivery_settings
     take lmtp_tls sendmail scrape_configs "restart prometheus"
+}
+
+production_page() {
+    build_production
+    wait_for "a login through HAProxy" reads_mail mail.example.org
     next_block curl
     wait_for "the mail through HAProxy" shows 'SEARCH 2'
-    wait_for "the storage check" passes_storage_check
     take "homing status"
     take_at_terminal "check --login"
     must opens_dashboard "$monitor" "$(cat "/proc/$proxy1/root/root/token")" --cacert /etc/prometheus/homing-ca.pem
@@ -325,6 +350,7 @@ production_page() {
     must connects "$balancer" 10.1.0.2:993
     must_not connects "$client" 10.1.0.2:993
     wait_for "metrics of three proxies" scrapes_three_proxies
+    wait_for "the storage check" passes_storage_check
 }
 
 # In a process of its own.

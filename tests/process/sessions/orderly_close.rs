@@ -2,6 +2,8 @@
 
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::thread;
 use std::time::Duration;
@@ -12,7 +14,7 @@ use crate::process::rig::stage::{give, http, list};
 use homing_kit::e2e::{Site, backend_address};
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::{Homing, SOON, wait_until};
-use homing_kit::tier::{IMAP_BACKEND_PORT, Tier};
+use homing_kit::tier::{Builder, IMAP_BACKEND_PORT, Tier};
 
 /// Long enough for a command that does not wait to return, and far below the proxy's limit.
 const A_WHILE: Duration = Duration::from_millis(700);
@@ -36,6 +38,13 @@ fn log_in(mut socket: TcpStream, sessions: &Sender<TcpStream>) -> std::io::Resul
 
 /// Starts a proxy before two backends, and logs ann in. Returns also her client, and the backend's end of her session.
 fn start_session() -> (Tier<()>, Client, TcpStream) {
+    start_session_with(|builder| builder)
+}
+
+/// As [`start_session`], with further settings.
+fn start_session_with(
+    configure: impl FnOnce(Builder<()>) -> Builder<()>,
+) -> (Tier<()>, Client, TcpStream) {
     let (sender, sessions) = channel();
     let start_backend = |site: &Site, number| {
         let address = (backend_address(site, number), IMAP_BACKEND_PORT);
@@ -47,11 +56,11 @@ fn start_session() -> (Tier<()>, Client, TcpStream) {
             }
         });
     };
-    let tier = Tier::builder()
+    let builder = Tier::builder()
         .backends(2, start_backend)
         .imap()
-        .set("director_user_kick_delay", "0")
-        .start();
+        .set("director_user_kick_delay", "0");
+    let tier = configure(builder).start();
     let client = Client::log_in(tier.imap(0), "ann");
     (tier, client, sessions.recv_timeout(SOON).unwrap())
 }
@@ -172,4 +181,65 @@ fn a_stop_reads_until_the_backend_has_closed() {
     backend.write_all(b"\r\nb OK done\r\n").unwrap();
     drop(backend);
     proxy.wait_said("stopped");
+}
+
+/// As [`start_session`]. Then ann's backend fails its check, and never closes her connection.
+fn fail_backend(fence_command: &str) -> (Tier<()>, Client, TcpStream) {
+    const CHECK_PORT: u16 = IMAP_BACKEND_PORT + 7;
+    let check = format!(
+        "[[health_check]]\nprotocol = 'imap'\nport = {CHECK_PORT}\ninterval = '1 s'\nrise = 1\n"
+    );
+    let (tier, client, backend) = start_session_with(|builder| {
+        builder
+            .set("health_fence_command", &format!("{fence_command:?}"))
+            .append(&check)
+    });
+    let has_failed = Arc::new(AtomicBool::new(false));
+    for number in 0..2 {
+        let listener = TcpListener::bind((tier.backend_ip(number), CHECK_PORT)).unwrap();
+        let is_victim = backend.local_addr().unwrap().ip() == tier.backend_ip(number);
+        let has_failed = Arc::clone(&has_failed);
+        thread::spawn(move || {
+            for mut socket in listener.incoming().flatten() {
+                // The check may hang up first.
+                let _ = if is_victim && has_failed.load(Ordering::Relaxed) {
+                    socket.write_all(b"nonsense\r\n")
+                } else {
+                    log_in(socket, &channel().0)
+                };
+            }
+        });
+    }
+    wait_until("the checks pass", || {
+        let rows = list(&tier.proxies[0], &["backend", "health"]);
+        rows.iter().filter(|row| row["state"] == "up").count() == 2
+    });
+    has_failed.store(true, Ordering::Relaxed);
+    (tier, client, backend)
+}
+
+#[test]
+fn a_move_does_not_wait_for_a_backend_that_the_fence_command_has_stopped() {
+    let (tier, _client, _backend) = fail_backend("/bin/true");
+    let proxy = &tier.proxies[0];
+    wait_until("the session ends", || list(proxy, &["sessions"]).is_empty());
+    assert_eq!(resets(proxy, "backend_fenced"), "1.0");
+    assert_eq!(resets(proxy, "timeout"), "0.0");
+    wait_until("the status says so", || {
+        tier.run(0, &["status", "--check"])
+            .1
+            .contains("Homing has fenced")
+    });
+}
+
+#[test]
+fn a_move_waits_for_a_backend_whose_fence_command_was_overruled() {
+    let (tier, _client, backend) = fail_backend("/bin/false");
+    let proxy = &tier.proxies[0];
+    proxy.wait_said("exit status: 1");
+    let victim = backend.local_addr().unwrap().ip().to_string();
+    give(proxy, &["backend", "health", "overrule", &victim]);
+    wait_until("the session ends", || list(proxy, &["sessions"]).is_empty());
+    assert_eq!(resets(proxy, "backend_fenced"), "0.0");
+    assert_eq!(resets(proxy, "timeout"), "1.0");
 }

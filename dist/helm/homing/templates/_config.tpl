@@ -61,6 +61,8 @@ failover = false
 
 {{ include "homing.healthCheck" (dict "protocol" $type "settings" $settings "needsTls" (not .plaintext)) }}
 name = "storage"
+interval = "20 s"
+timeout = "20 s"
 user = {{ toJson .user }}
 password_file = "/etc/homing/health/password"
 failover = {{ .failover | default false }}

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::after;
 use super::lock::{KILLED_WITHIN, START_WITHIN};
 use crate::Mono;
-use crate::health::{Health, Obstacle, Step, Verdict, View};
+use crate::health::{Health, Obstacle, Step, View};
 use crate::ring::Level;
 use homing_wire::health::FenceOutcome;
 use homing_wire::identity::BackendId;
@@ -70,6 +70,7 @@ impl Health {
     /// Begins, continues or abandons this proxy's attempt.
     pub(in crate::health) fn tend_fence(&mut self, view: &View, now: Mono) {
         self.fence.results.forget_outdated(&self.marks);
+        self.note_fence_causes(view);
         let Some(attempt) = self.fence.attempt else {
             // A lock in our name is that of an earlier process. Its command has ended before it left the ring.
             if view.handshaked {
@@ -82,7 +83,7 @@ impl Health {
             && backend.is_some_and(|backend| self.awaits_fence(attempt.backend, backend, now));
         match attempt.stage {
             Stage::Claiming(claim) => {
-                let has_failed = self.consensus(attempt.backend, view, now) == Verdict::Failed;
+                let has_failed = self.agrees_on_fence(attempt.backend, view, now);
                 let is_in_time = now < after(claim.since, START_WITHIN);
                 if is_wanted && has_failed && is_in_time && self.may_run_fence() {
                     self.start_fence_when_confirmed(attempt.backend, claim, view, now);
@@ -163,17 +164,20 @@ impl Health {
         let due = view.backends.iter().filter(|(id, backend)| {
             self.awaits_fence(**id, backend, now)
                 && self.fence_due_at(**id) <= now
-                && self.consensus(**id, view, now) == Verdict::Failed
+                && self.agrees_on_fence(**id, view, now)
         });
         let addresses = due.map(|(id, _)| *id);
         addresses.min_by_key(|id| self.fence_attempts(*id))
     }
 
     fn fence_due_at(&self, backend: BackendId) -> Mono {
-        match self.fence.results.get(backend, &self.marks) {
+        let due = match self.fence.results.get(backend, &self.marks) {
             Some(known) => after(known.since, RETRY_PAUSE),
             None => self.marks.entry(backend).map_or(Mono(0), |mark| mark.since),
-        }
+        };
+        // Otherwise all proxies' turns would have passed during a delay, and all would take the lock at its end.
+        let cause = self.fence.causes.get(&backend);
+        due.max(cause.map_or(Mono(0), |cause| cause.last_delayed))
     }
 
     /// The lowest proxy goes first, and after a failure the next one. It may have the route or the key that the other
@@ -206,7 +210,11 @@ impl Health {
         self.set_fence_stage(Stage::Running { until });
         let text = format!("health runs the fence command for {backend}");
         self.steps.push(Step::Say(Level::Info, text));
-        self.steps.push(Step::RunFence { backend, until });
+        self.steps.push(Step::RunFence {
+            backend,
+            until,
+            is_relapse: self.is_relapse(backend),
+        });
     }
 
     /// A proxy of an older version cannot confirm the lock, and never takes it. So it counts as confirming.

@@ -48,6 +48,11 @@ impl Lock {
         after(self.since, START_WITHIN + limit + KILLED_WITHIN)
     }
 
+    /// When this proxy learnt that the lock is taken for this backend. `None`: it is free, or taken for another.
+    pub(super) fn taken_at(&self, backend: BackendId) -> Option<Mono> {
+        (self.latest?.backend == Some(backend)).then_some(self.since)
+    }
+
     /// Whether this other proxy has sent the latest version back.
     pub(super) fn is_confirmed_by(&self, proxy: MemberId) -> bool {
         self.confirmed_by.contains(&proxy)

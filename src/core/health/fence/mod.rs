@@ -4,6 +4,8 @@
 //! | module | what it is about |
 //! |---|---|
 //! | `attempt` | when this proxy runs the command, and when it kills it |
+//! | `delays` | the time for a backend that may be restarting or booting |
+//! | `causes` | the error for which a backend was fenced |
 //! | `lock` | one command at a time in the tier |
 //! | `results` | how the attempts have ended |
 //! | `status` | what an operator is shown |
@@ -14,10 +16,13 @@
 //! This has nothing to do with `director_fencing`, which is about the leases of proxies.
 
 mod attempt;
+mod causes;
+mod delays;
 mod lock;
 mod results;
 mod status;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::decide::COMMAND_RETRY;
@@ -40,6 +45,8 @@ const SUCCESS_LASTS: Duration = Duration::from_nanos(COMMAND_RETRY);
 pub(super) struct Fence {
     lock: lock::Lock,
     results: results::Results,
+    boot_times: BTreeMap<BackendId, delays::BootTime>,
+    causes: BTreeMap<BackendId, causes::FenceCause>,
     /// What this proxy does with the lock.
     attempt: Option<attempt::Attempt>,
 }
@@ -58,6 +65,15 @@ impl Fence {
 
 fn after(start: Mono, time: Duration) -> Mono {
     start.after(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX))
+}
+
+/// A backend without users to move is not fenced: a drained one, and the side of a pair that does not serve. The side
+/// that serves always is, since the other one takes its storage over.
+fn needs_fence(backend: &Backend) -> bool {
+    match backend.role {
+        Some(_) => PairRole::serves(backend.role),
+        None => !backend.is_drained || backend.weight > 0 || backend.users > 0,
+    }
 }
 
 impl Health {
@@ -135,11 +151,10 @@ impl Health {
         !has_lapsed && !matches!(known.result.outcome, FenceOutcome::Failed(_))
     }
 
-    /// The side of a pair that does not serve has no users to move, and is not fenced.
     fn awaits_fence(&self, id: BackendId, backend: &Backend, now: Mono) -> bool {
         self.marks.get(id).kind == Kind::Falling
             && self.tier_has_fence_command()
-            && PairRole::serves(backend.role)
+            && needs_fence(backend)
             && !self.is_fenced(id, backend, now)
     }
 
@@ -169,7 +184,13 @@ impl Health {
         let can_run = self.has_fence_command() || voters.any(|voter| voter.has_fence_command);
         Some(match &self.obstacle {
             _ if !can_run => FenceStatus::NoProxy,
-            None | Some(Obstacle::Other(_)) => FenceStatus::Waiting,
+            None | Some(Obstacle::Other(_)) => {
+                let delay = self
+                    .view
+                    .as_ref()
+                    .and_then(|view| self.fence_delay(id, view, now));
+                delay.map_or(FenceStatus::Waiting, FenceStatus::Delayed)
+            }
             Some(obstacle) => FenceStatus::Blocked(obstacle.clone()),
         })
     }
@@ -199,8 +220,12 @@ impl Health {
     }
 
     pub(super) fn merge_fence_result(&mut self, result: FenceResult, now: Mono) {
+        let fenced = (result.outcome == FenceOutcome::Succeeded).then_some(result.backend);
         if self.fence.results.merge(result, &self.marks, now) {
             self.news += 1;
+            if let Some(backend) = fenced {
+                self.note_fence_success(backend);
+            }
         }
     }
 

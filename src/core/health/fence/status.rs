@@ -4,6 +4,7 @@ use std::fmt;
 
 use crate::health::Obstacle;
 use crate::words::counted;
+use homing_wire::health::{DelayReason, FenceDelay};
 use homing_wire::ring::MemberId;
 
 /// The state of a backend that must be fenced before its users move.
@@ -11,6 +12,8 @@ use homing_wire::ring::MemberId;
 pub enum FenceStatus {
     /// The command has not run yet.
     Waiting,
+    /// The backend may come back by itself.
+    Delayed(FenceDelay),
     /// The first attempt runs at this proxy.
     Running(MemberId),
     /// The command has failed. This stays while it is repeated.
@@ -31,7 +34,18 @@ pub enum FenceStatus {
 impl FenceStatus {
     /// Whether an operator may have to act.
     pub fn is_failure(&self) -> bool {
-        !matches!(self, FenceStatus::Waiting | FenceStatus::Running(_))
+        !matches!(
+            self,
+            FenceStatus::Waiting | FenceStatus::Delayed(_) | FenceStatus::Running(_)
+        )
+    }
+
+    /// Whether the state may last for minutes, unless an operator overrules the command.
+    pub fn is_lasting(&self) -> bool {
+        match self {
+            FenceStatus::Delayed(delay) => delay.reason == DelayReason::SharedFailure,
+            _ => self.is_failure(),
+        }
     }
 }
 
@@ -39,6 +53,13 @@ impl fmt::Display for FenceStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             FenceStatus::Waiting => f.write_str("the fence command is about to run"),
+            FenceStatus::Delayed(FenceDelay { seconds, reason }) => {
+                let reason = match reason {
+                    DelayReason::Restart => "it refuses connections and may be restarting",
+                    DelayReason::SharedFailure => "it may be booting after a shared failure",
+                };
+                write!(f, "{reason}, so the fence command waits {seconds} s")
+            }
             FenceStatus::Running(at) => write!(f, "the fence command runs at {at}"),
             FenceStatus::Failed {
                 attempts,

@@ -24,6 +24,10 @@ pub(super) struct Commands {
     answers: BTreeMap<BackendId, Result<(), String>>,
     /// Each start: the proxy and the backend.
     started: Vec<(usize, BackendId)>,
+    /// Whether each start was for a relapse.
+    pub relapses: Vec<bool>,
+    /// The time of each [`Step::Fenced`], at all proxies.
+    pub successes: Vec<Mono>,
 }
 
 impl Commands {
@@ -50,14 +54,14 @@ impl Commands {
     }
 }
 
-fn fencing() -> Policy {
+pub(super) fn fencing() -> Policy {
     Policy {
         fence_limit: Some(Duration::from_secs(LIMIT)),
         ..policy()
     }
 }
 
-fn tier(proxies: usize, backends: u8) -> World {
+pub(super) fn tier(proxies: usize, backends: u8) -> World {
     let mut world = World::new(proxies, backends, &fencing());
     world.run(5);
     world
@@ -73,7 +77,7 @@ fn hanging() -> World {
 }
 
 impl World {
-    fn let_fence_succeed(&mut self, backend: u8) {
+    pub(super) fn let_fence_succeed(&mut self, backend: u8) {
         self.commands.answers.insert(ip(backend), Ok(()));
     }
 
@@ -82,7 +86,7 @@ impl World {
         self.commands.answers.insert(ip(backend), error);
     }
 
-    fn runners(&self) -> Vec<usize> {
+    pub(super) fn runners(&self) -> Vec<usize> {
         self.commands.started.iter().map(|start| start.0).collect()
     }
 
@@ -91,7 +95,7 @@ impl World {
     }
 
     #[track_caller]
-    fn all_say(&self, backend: u8, text: &str) {
+    pub(super) fn all_say(&self, backend: u8, text: &str) {
         for at in (0..self.nodes.len()).filter(|at| self.nodes[*at].alive) {
             let decision = self.decision(at, backend);
             assert!(decision.starts_with(text), "director {at}: {decision}");

@@ -14,13 +14,14 @@ use super::floor::needed;
 use super::weights::{is_step, share};
 use super::*;
 use crate::ring::{Level, TierCommand};
-use homing_wire::health::{MINOR, RecoveryException, STEPS};
+use homing_wire::health::{MINOR, RecoveryException, STEPS, UserLogins};
 use homing_wire::identity::BackendId;
 use homing_wire::line::Splitter;
 
 mod alone;
 mod fence;
 mod full;
+mod ordinary_days;
 mod partly;
 mod settings;
 mod standby;
@@ -73,6 +74,9 @@ struct Node {
     list: BTreeMap<BackendId, Backend>,
     /// Backends that its probes cannot reach.
     blind: BTreeSet<BackendId>,
+    /// How the probes of a backend fail, where that matters.
+    kinds: BTreeMap<BackendId, FailureKind>,
+    logins: BTreeMap<BackendId, UserLogins>,
     /// This many of a hundred of its probes of a backend fail.
     partly: BTreeMap<BackendId, u64>,
     /// Backends that do not greet its first check.
@@ -133,6 +137,8 @@ impl World {
             health: Health::new(policy.clone()),
             list: list.clone(),
             blind: BTreeSet::new(),
+            kinds: BTreeMap::new(),
+            logins: BTreeMap::new(),
             partly: BTreeMap::new(),
             ungreeted: BTreeSet::new(),
             sessions: BTreeSet::new(),
@@ -220,6 +226,8 @@ impl World {
         if let Some(result) = self.commands.result(at, now) {
             node.health.fence_ended(result, now);
         }
+        node.health
+            .observe_logins(|id| node.logins.get(&id).cloned().unwrap_or_default(), now);
         let steps = node.health.look(view, &mut next, now, wall);
         for probe in node.health.due(100, &mut next, now) {
             let part = node.partly.get(&probe.backend).copied().unwrap_or(0);
@@ -232,8 +240,11 @@ impl World {
             let result = match fails || lacks_greeting {
                 true => Err(Failure {
                     why,
-                    lacks_greeting,
-                    is_after_login: false,
+                    kind: if lacks_greeting {
+                        FailureKind::NoGreeting
+                    } else {
+                        node.kinds.get(&probe.backend).copied().unwrap_or_default()
+                    },
                 }),
                 false => Ok(()),
             };
@@ -246,7 +257,15 @@ impl World {
             match step {
                 Step::Say(level, text) => self.nodes[at].said.push((level, text)),
                 Step::Ask(request) => self.carry_out(at, request),
-                Step::RunFence { backend, until } => self.commands.start(at, backend, until, now),
+                Step::RunFence {
+                    backend,
+                    until,
+                    is_relapse,
+                } => {
+                    self.commands.relapses.push(is_relapse);
+                    self.commands.start(at, backend, until, now);
+                }
+                Step::Fenced { began, .. } => self.commands.successes.push(began),
                 Step::Withdraw(_) => {}
                 Step::KillFence if self.nodes[at].ignores_kills => {}
                 Step::KillFence => {

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use homing_core::Mono;
 use homing_core::log_limit::left_out;
 use homing_mail::Secret;
 use homing_mail::log::shown;
@@ -28,6 +29,8 @@ const MAX_AWAITED_BYTES: usize = 1 << 20;
 pub(crate) struct EndedConnection {
     pub stream: Stream,
     pub backend: BackendService,
+    /// A time at which the connection was already established. The time of the dial would be too early.
+    pub connected: Mono,
     /// The sessions that have used it. They stay in the registry until it is closed.
     pub sessions: Vec<Arc<SessionGuard>>,
     /// What follows its commands. `None`: it has no login, or its sending side is being closed already.
@@ -213,8 +216,8 @@ impl ClosingConnection {
         }
         reset(socket, reason);
         context.io.close(self.stream.sock);
-        // A fenced proxy sends nothing to any backend.
-        let may_kick = reason != ResetReason::Lease;
+        // A fenced proxy sends nothing to any backend, and a fenced backend has lost the process.
+        let may_kick = !matches!(reason, ResetReason::Lease | ResetReason::BackendFenced);
         for session in self.sessions.iter().filter(|_| may_kick) {
             if is_leaving(session, context) {
                 let snapshot = context.placement.snapshot();

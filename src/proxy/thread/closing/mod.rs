@@ -24,6 +24,7 @@ use slab::Slab;
 pub(crate) use self::connection::EndedConnection;
 use self::connection::{ClosingConnection, Progress};
 use self::unresponsive::UnresponsiveBackends;
+use crate::backend::fenced::FencedBackends;
 use crate::backend::kicks::BackendKicks;
 use crate::backend::resets::ResetReason;
 use crate::backend::unreachable::Unreachable;
@@ -37,6 +38,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The close timeout for a backend that is down, and has let its last connections time out. A failover moves a hundred
 /// users at a time, and each hundred would otherwise wait the whole timeout for a frozen machine.
 const UNRESPONSIVE_TIMEOUT: Duration = Duration::from_millis(250);
+/// How often a waiting connection looks whether its backend was fenced. The ring's move may overtake that news.
+const FENCE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// What a closing connection needs of its thread, for one event.
 pub(crate) struct ClosingContext<'a> {
@@ -45,11 +48,14 @@ pub(crate) struct ClosingContext<'a> {
     pub timers: &'a mut TimerQueue,
     pub unreachable: &'a Unreachable,
     pub backend_kicks: &'a BackendKicks,
+    pub fenced_backends: &'a FencedBackends,
     pub now: Mono,
 }
 
 struct Entry {
     connection: ClosingConnection,
+    /// As in [`EndedConnection`].
+    connected: Mono,
     /// When the connection is reset.
     deadline: Mono,
     timer: Timer,
@@ -86,6 +92,7 @@ impl ClosingBackends {
             false => CLOSE_TIMEOUT,
         };
         self.entries.insert(Entry {
+            connected: ended.connected,
             connection: ClosingConnection::new(ended, context.io),
             deadline: context.now.after(nanos(timeout)),
             timer: Timer::OFF,
@@ -157,12 +164,25 @@ impl ClosingBackends {
 
     /// Arms the timer of a connection, or closes its socket and then releases its sessions.
     fn settle(&mut self, key: usize, progress: Progress, context: &mut ClosingContext<'_>) {
+        let Entry {
+            connection,
+            connected,
+            ..
+        } = &self.entries[key];
+        if context
+            .fenced_backends
+            .has_stopped(connection.backend().id(), *connected)
+        {
+            let connection = self.entries.remove(key).connection;
+            return connection.reset(ResetReason::BackendFenced, context);
+        }
         match progress {
             Progress::Open => {
                 let entry = &mut self.entries[key];
-                let due = match entry.connection.may_send_commands() {
-                    true => context.now.after(1),
-                    false => entry.deadline,
+                let due = if entry.connection.may_send_commands() {
+                    context.now.after(1)
+                } else {
+                    entry.deadline.min(context.now + FENCE_CHECK_INTERVAL)
                 };
                 context
                     .timers

@@ -16,6 +16,7 @@ use super::{
     command_path, wait_all_votes, wait_reason, with_fence_commands, work_dir, write_program,
 };
 use crate::interop::health::backends::{PORTS, dovecot, freeze};
+use crate::interop::health::checks::change_password;
 use crate::interop::health::rig::{Checker, proxies, quick};
 use homing_kit::e2e::{Dovecot, PATIENCE, Site, Version, backend_address, wait_until};
 use homing_kit::tier::{Builder, Tier};
@@ -218,4 +219,47 @@ fn users_fail_temporarily_and_do_not_expire_until_an_operator_overrules() {
 
     tier.answer(2, &["health", "overrule", &victim.to_string()]);
     wait_at_successor(&tier, &name);
+}
+
+#[test]
+fn a_backend_that_rejects_the_check_is_fenced_only_when_it_rejects_users_too() {
+    let builder = fenced([Version::V23, Version::V24]);
+    let password = builder.site().path().join("password");
+    fs::write(&password, format!("{}\n", builder.site().password)).unwrap();
+    let commands = Commands::install(builder.site());
+    let check = format!(
+        "[[health_check]]\nname = 'login'\nprotocol = 'imap'\nport = {}\ninterval = '5 s'\ntimeout = '5 s'\n\
+         user = 'probe'\npassword_file = {password:?}\n",
+        PORTS.imap
+    );
+    let mut tier = builder.append(&check).start();
+    wait_all_votes(&tier);
+    let users = ["ann", "ben", "cat"];
+    for (proxy, user) in users.into_iter().enumerate() {
+        tier.answer(0, &["move", user, &tier.backend(VICTIM)]);
+        log_in(&tier, proxy, user);
+    }
+
+    change_password(&tier.site, &mut tier.backends[VICTIM]);
+    for proxy in &tier.proxies {
+        proxy.wait_said("no failover unless users' logins fail there too");
+    }
+    wait_reason(&tier, "in service");
+    assert!(commands.runs().is_empty());
+
+    // No proxy sees more than one of them.
+    for (proxy, user) in users.into_iter().enumerate() {
+        assert!(
+            begin_login(&tier, proxy, user)
+                .reply("a ")
+                .starts_with("a NO")
+        );
+    }
+    commands.wait_run(1);
+    commands.answer("[ \"$HOMING_RELAPSE\" = 0 ]\n");
+    wait_reason(
+        &tier,
+        "down by health, and fenced: login: it rejects the login",
+    );
+    log_in(&tier, 0, "ann");
 }

@@ -1,0 +1,239 @@
+//! Events that need no failover, each beside its twin that does.
+
+use super::fence::{fencing, tier};
+use super::*;
+use crate::pairs::PairRole;
+
+const BOOTING: &str = "not fenced: it may be booting after a shared failure";
+
+impl World {
+    fn fail_by(&mut self, backend: u8, kind: FailureKind) {
+        self.fail(backend);
+        self.let_fence_succeed(backend);
+        for node in &mut self.nodes {
+            node.kinds.insert(ip(backend), kind);
+        }
+    }
+
+    fn set_logins(&mut self, at: usize, has_success: bool, failing: &[u32]) {
+        let failing = failing.iter().copied().collect();
+        self.nodes[at].logins.insert(
+            ip(1),
+            UserLogins {
+                has_success,
+                failing,
+            },
+        );
+    }
+
+    #[track_caller]
+    fn assert_untouched_for(&mut self, seconds: u64) {
+        self.run(seconds);
+        assert_eq!((self.runners().len(), self.request_count()), (0, 0));
+    }
+
+    #[track_caller]
+    fn assert_down_after(&mut self, seconds: u64) {
+        self.run(seconds);
+        assert_eq!(self.down(0), [1]);
+    }
+}
+
+/// All four backends have been off for longer than the boot time, and all but the first are back.
+fn after_power_cut() -> World {
+    let mut world = tier(3, 4);
+    (1..=4).for_each(|backend| world.fail_by(backend, FailureKind::NoGreeting));
+    world.assert_untouched_for(310);
+    (2..=4).for_each(|backend| world.mend(backend));
+    world.assert_untouched_for(10);
+    world.all_say(1, BOOTING);
+    world
+}
+
+#[test]
+fn a_restart_is_not_fenced_and_a_crash_is() {
+    let mut world = tier(3, 4);
+    world.fail_by(1, FailureKind::Refused);
+    world.assert_untouched_for(29);
+    world.all_say(
+        1,
+        "not fenced: it refuses connections and may be restarting",
+    );
+    world.mend(1);
+    world.assert_untouched_for(SOON);
+    world.all_say(1, "in service");
+
+    world.fail(1);
+    world.assert_untouched_for(30);
+    world.assert_down_after(SOON);
+    assert_eq!(world.runners(), [0]);
+}
+
+#[test]
+fn a_frozen_backend_gets_no_delay_nor_a_stopped_one_without_a_fence_command() {
+    for (policy, kind) in [
+        (fencing(), FailureKind::NoGreeting),
+        (policy(), FailureKind::Refused),
+    ] {
+        let mut world = World::new(3, 4, &policy);
+        world.run(5);
+        world.fail_by(1, kind);
+        world.assert_down_after(SOON);
+    }
+}
+
+#[test]
+fn a_backend_of_a_shared_failure_gets_five_minutes_once() {
+    let mut world = after_power_cut();
+    world.kill(0);
+    world.start(0, 1);
+    world.assert_untouched_for(100);
+    (2..=4).for_each(|backend| world.fail(backend));
+    world.assert_untouched_for(20);
+    (2..=4).for_each(|backend| world.mend(backend));
+    world.assert_untouched_for(165);
+    world.assert_down_after(15);
+}
+
+#[test]
+fn a_pass_an_overrule_or_a_lower_floor_ends_the_five_minutes() {
+    let endings: [fn(&mut World); 3] = [
+        |world| {
+            world.mend(1);
+            world.run(2);
+            world.fail(1);
+        },
+        |world| world.nodes[1].health.overrule_fence(ip(1), world.now),
+        |world| {
+            for node in &mut world.nodes {
+                node.health.set_policy(Policy {
+                    floor: 25,
+                    ..fencing()
+                });
+            }
+        },
+    ];
+    for end in endings {
+        let mut world = after_power_cut();
+        end(&mut world);
+        world.assert_down_after(SOON);
+    }
+}
+
+#[test]
+fn a_proxy_that_starts_without_its_network_grants_no_time() {
+    let mut world = tier(3, 4);
+    world.kill(0);
+    world.start(0, 1);
+    world.nodes[0].blind.extend((1..=4).map(ip));
+    world.run(2);
+    world.fail_by(1, FailureKind::NoGreeting);
+    (2..=4).for_each(|backend| world.mend(backend));
+    world.assert_down_after(SOON);
+}
+
+#[test]
+fn a_check_that_fails_everywhere_grants_no_time_for_another_failure() {
+    let mut policy = fencing();
+    policy.checks.push(policy.checks[0].clone());
+    let mut world = World::new(3, 4, &policy);
+    world.nodes.iter_mut().for_each(|node| node.no_login = true);
+    world.assert_untouched_for(20);
+    world.fail_by(1, FailureKind::NoGreeting);
+    world.assert_down_after(SOON);
+}
+
+#[test]
+fn a_drained_backend_is_fenced_only_with_users_or_in_a_pair() {
+    for (users, role, commands) in [(0, None, 0), (1, None, 1), (0, Some(PairRole::Primary), 1)] {
+        let mut world = tier(3, 4);
+        for node in &mut world.nodes {
+            let backend = node.list.get_mut(&ip(1)).unwrap();
+            *backend = Backend {
+                weight: 0,
+                is_drained: true,
+                users,
+                role,
+                ..backend.clone()
+            };
+        }
+        world.fail_by(1, FailureKind::NoGreeting);
+        world.assert_down_after(SOON);
+        assert_eq!(world.runners().len(), commands);
+    }
+}
+
+#[test]
+fn a_rejected_check_votes_only_when_users_fail_and_none_succeeds() {
+    let mut world = tier(3, 4);
+    world.fail_by(1, FailureKind::Rejected);
+    world.assert_untouched_for(30);
+    let row = &world.nodes[0].health.rows(world.now)[0];
+    assert!(
+        row.state == State::Down && row.is_rejected && row.exception.is_none(),
+        "{row:?}"
+    );
+
+    (0..3).for_each(|at| world.set_logins(at, false, &[7, 8]));
+    world.assert_untouched_for(30);
+    world.set_logins(1, false, &[9]);
+    world.set_logins(2, true, &[]);
+    world.assert_untouched_for(30);
+    world.set_logins(2, false, &[]);
+    world.assert_down_after(2 * SOON);
+
+    // A backend that is down gets no logins.
+    (0..3).for_each(|at| world.set_logins(at, false, &[]));
+    world.assert_down_after(60);
+    world.mend(1);
+    world.run(SOON);
+    world.all_say(1, "in service");
+}
+
+#[test]
+fn with_an_expired_account_a_backend_fails_over_and_returns_as_usual() {
+    let mut world = tier(3, 4);
+    (1..=4).for_each(|backend| world.fail_by(backend, FailureKind::Rejected));
+    world.assert_untouched_for(30);
+    world.fail_by(1, FailureKind::NoGreeting);
+    world.run(1);
+    world.fail_by(1, FailureKind::Rejected);
+    world.assert_untouched_for(SOON);
+    world.fail_by(1, FailureKind::NoGreeting);
+    world.assert_down_after(SOON);
+    world.fail_by(1, FailureKind::Rejected);
+    world.run(SOON);
+    world.all_say(1, "in service");
+}
+
+#[test]
+fn the_command_is_told_of_a_relapse_and_all_proxies_of_its_success() {
+    let mut world = World::new(
+        3,
+        4,
+        &Policy {
+            relapse_wait: 60 * Mono::SECOND,
+            ..fencing()
+        },
+    );
+    for good_for in [5, 20, 120] {
+        world.mend(1);
+        world.run(good_for);
+        let failed = world.now;
+        world.fail_by(1, FailureKind::NoGreeting);
+        world.assert_down_after(SOON);
+        world.all_say(1, "down by health, and fenced: imap: refused");
+        let successes = std::mem::take(&mut world.commands.successes);
+        assert!(
+            successes.len() == 3 && successes.iter().all(|began| *began > failed),
+            "{successes:?}"
+        );
+    }
+    assert_eq!(world.commands.relapses, [false, true, false]);
+
+    let mut world = after_power_cut();
+    world.nodes[0].health.overrule_fence(ip(1), world.now);
+    world.assert_down_after(SOON);
+    assert!(world.commands.successes.is_empty());
+    assert_eq!(world.decision(0, 1), "down by health");
+}
