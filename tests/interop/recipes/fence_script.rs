@@ -1,4 +1,4 @@
-//! The fence command of docs/guides/nfs.md, before a mock of `ipmitool`.
+//! Runs the fence command of docs/guides/nfs.md against a mock of `ipmitool`.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
