@@ -181,7 +181,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "New users are rejected at {{ $labels.instance }}: {{ $labels.reason }}"
-          description: "table_full: user_table_limit; too_many_new_users: new_user_rate; no_such_tag: the log names the tag that no backend has."
+          description: "table_full: user_table_limit; too_many_new_users: new_user_rate; no_such_tag: the log names the tag that no backend has; rules_differ: homing status names the setting."
       - alert: HomingLookupsMisconfigured
         expr: rate(homing_lookups_misconfigured_total[5m]) > 0
         for: 5m

@@ -26,6 +26,9 @@ pub const MAX_SESSIONS: usize = 1000;
 pub(crate) const MAX_ROW_BYTES: usize = 256 * 1024;
 /// Most bytes of that report, with its few other fields.
 const MAX_REPORT_BYTES: usize = MAX_ROW_BYTES + 1024;
+/// What a text says in place of "no session" where Dovecot's login processes may have some.
+pub const UNLISTED_SESSIONS: &str = "Sessions at Dovecot's login processes are not listed here: run \
+                                     `doveadm proxy list` on those hosts";
 /// The name of a proxy without a ring.
 const ALONE: &str = "localhost";
 
@@ -45,6 +48,9 @@ pub struct RingReport {
     pub truncated: Vec<String>,
     /// The proxies that have not responded.
     pub unanswered: Vec<Unanswered>,
+    /// A proxy serves Dovecot's login processes, whose sessions are not listed. Absent if none does.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub serves_dovecot: bool,
 }
 
 /// A session at some proxy.
@@ -174,6 +180,7 @@ impl RingReport {
             truncated: Vec::from_iter((!is_whole).then(|| proxy.clone())),
             answered: vec![proxy],
             unanswered: Vec::new(),
+            serves_dovecot: false,
         }
     }
 }
@@ -303,6 +310,7 @@ impl Answers {
             all.sessions.extend(report.sessions);
             all.failures.extend(report.failures);
             all.deliveries.extend(report.deliveries);
+            all.serves_dovecot |= report.serves_dovecot;
             if !report.truncated.is_empty() {
                 all.truncated.push(proxy.to_string());
             }

@@ -12,6 +12,13 @@ const MAX_NAMED: usize = 5;
 /// One sentence for each gap, with its remedy.
 pub(super) fn gaps(config: &Config) -> Vec<String> {
     let mut gaps = Vec::new();
+    if config.serves_dovecot() && config.health_checks.is_empty() && config.expects_failover() {
+        gaps.push(
+            "there is a health listener but no health check, so a dead backend goes unnoticed. Add a [[health_check]] \
+             table"
+                .to_owned(),
+        );
+    }
     let serves_mailboxes =
         served(config).any(|protocol| matches!(protocol, Protocol::Imap | Protocol::Pop3));
     if serves_mailboxes && let Some(place) = unchecked(config, |check| check.user.is_some()) {

@@ -189,7 +189,7 @@ impl fmt::Display for DelayReason {
     }
 }
 
-/// Why a new user is refused at once with a temporary failure.
+/// Why a login is refused at once with a temporary failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Refusal {
     /// `user_table_limit` users are known already.
@@ -198,14 +198,17 @@ pub enum Refusal {
     TooManyNewUsers,
     /// No backend has the user's tag ([`snapshot::Snapshot::lacks_tag`]).
     NoSuchTag,
+    /// This proxy waits for other placement rules to end, and cannot close the ports of Dovecot's processes.
+    OtherRules,
 }
 
 impl Refusal {
     /// Every refusal, in the order of [`Refusal::index`].
-    pub const ALL: [Refusal; 3] = [
+    pub const ALL: [Refusal; 4] = [
         Refusal::TableFull,
         Refusal::TooManyNewUsers,
         Refusal::NoSuchTag,
+        Refusal::OtherRules,
     ];
 
     /// Position in [`Refusal::ALL`], for counters by cause.
@@ -220,6 +223,9 @@ impl fmt::Display for Refusal {
             Refusal::TableFull => "user table is full (user_table_limit)",
             Refusal::TooManyNewUsers => "too many new users per second (new_user_rate)",
             Refusal::NoSuchTag => "no backend has the tag (director_tag)",
+            Refusal::OtherRules => {
+                "placement rules differ from those of another proxy (see homing status)"
+            }
         })
     }
 }

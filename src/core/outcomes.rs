@@ -40,7 +40,9 @@ impl Reason {
             Reason::TimedOut(DelayReason::NoBackend) | Reason::Refused(Refusal::NoSuchTag) => {
                 Fault::NoBackend
             }
-            Reason::TimedOut(_) | Reason::Backend(Trouble::Placement) => Fault::Ring,
+            Reason::TimedOut(_)
+            | Reason::Refused(Refusal::OtherRules)
+            | Reason::Backend(Trouble::Placement) => Fault::Ring,
             Reason::Refused(_) | Reason::Crowded | Reason::ConnectionLimit => Fault::Limit,
             Reason::Auth | Reason::Misconfigured => Fault::Auth,
             Reason::Backend(Trouble::Certificate | Trouble::NoTls) => Fault::BackendTls,

@@ -27,7 +27,7 @@ pub struct Stats {
     pub answered: [u64; 3],
     /// Lookups answered with a temporary failure at their deadline, by [`DelayReason`].
     pub timed_out: [u64; DelayReason::ALL.len()],
-    /// New users refused, by [`Refusal`].
+    /// Lookups refused, by [`Refusal`].
     pub refused: [u64; Refusal::ALL.len()],
     /// Lookups that failed because of the passdb's answer.
     pub misconfigured: u64,
@@ -164,7 +164,7 @@ impl Stats {
                     logins of mail clients at Homing's own listeners.";
         out.family("homing_lookups_timed_out", Kind::Counter, help);
         out.samples("reason", delays.iter().zip(self.timed_out));
-        let help = "Lookups of new users that failed temporarily at once.";
+        let help = "Lookups that failed temporarily at once.";
         out.family("homing_lookups_refused", Kind::Counter, help);
         out.samples("reason", refusals.iter().zip(self.refused));
         let help = "Lookups that failed because of the passdb's response.";

@@ -15,6 +15,7 @@ use homing_core::lookup::{
     write_wrong_password,
 };
 use homing_core::parking::{Parked, ParkedId};
+use homing_core::placement_rules::RulesGate;
 use homing_core::user_hash::cut_master_user;
 use homing_core::users::Decision;
 use homing_core::{BackendSlot, DelayReason, Refusal, UserHash, UserKey, Via};
@@ -293,6 +294,10 @@ impl Context {
         question: &mut Question,
         home: &mut Home,
     ) -> Outcome {
+        // That wait may last for hours, and the client can try another proxy.
+        if self.snapshot.rules_gate == RulesGate::Blocked {
+            return Outcome::Refuse(Refusal::OtherRules);
+        }
         if (self.has_homes || !matches!(home, Home::Unasked))
             && let Some(outcome) = self.find_home(reply, question, home)
         {
@@ -407,7 +412,9 @@ impl Context {
         self.stats.refused[refusal.index()] += 1;
         let why = match refusal {
             Refusal::NoSuchTag => self.lacking(&question.tag),
-            Refusal::TableFull | Refusal::TooManyNewUsers => refusal.to_string(),
+            Refusal::TableFull | Refusal::TooManyNewUsers | Refusal::OtherRules => {
+                refusal.to_string()
+            }
         };
         self.report_failure(Reason::Refused(refusal), &question.tag, about, &why);
     }

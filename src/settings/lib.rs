@@ -48,6 +48,7 @@ pub use in_force::{InForce, in_force};
 pub use listening::listener::MAX_LISTENERS;
 pub use listening::listener_kind::{Clients, ListenerKind, Transport};
 pub use listening::own_backends::OwnBackend;
+pub use listening::role::{HandedSocket, UnderMaster};
 pub use loading::admin_guess::guess_admin_addresses;
 pub use loading::load::{
     Attempt, Loaded, attempt, certificates, listeners, load, load_with, parse, read,

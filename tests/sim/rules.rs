@@ -51,6 +51,7 @@ impl RuleFiles {
         let rule = PlacementRule::new("auth_default_domain", set as u32, &set.to_string());
         let is_witness = self.witness == Some(n);
         ConfiguredRules {
+            was_taken_for_witness: false,
             service: if is_witness {
                 Service::Witness
             } else {

@@ -6,7 +6,7 @@ use super::verdict::CONTINUITY;
 use super::watched;
 use crate::DaemonHandles;
 use homing_api::verdict::{
-    BackendEvidence, BackendUse, CheckResult, ProxyEvidence, ProxyWarning, Standing,
+    BackendEvidence, BackendUse, CheckResult, ProxyEvidence, ProxyWarning, Standing, Unchecked,
 };
 use homing_core::availability::{Facts, Tag};
 use homing_core::health::{Decision, Row, State};
@@ -16,8 +16,7 @@ use homing_core::wording::Wording;
 use homing_mail::Protocol;
 use homing_mail::routed::RoutedProtocol;
 use homing_os::clock;
-use homing_settings::mail::serves_mail;
-use homing_settings::{Clients, Config};
+use homing_settings::Config;
 use homing_wire::outcomes::Fault;
 
 /// A ring that is not synced for this many seconds fails new users. Their lookups time out only much later.
@@ -41,10 +40,6 @@ pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
         .store_objections(facts.objections(Wording::Current));
     let objections = facts.objections(Wording::Released).into_iter();
     let config = daemon.user_table.config().current();
-    let serves_dovecot = config
-        .listeners
-        .iter()
-        .any(|listener| listener.kind.clients() == Clients::Dovecot);
     let outcomes = &daemon.user_table.outcomes;
     let mut rejections = outcomes.rejections.lock().lasting(clock::mono());
     if facts.ring.handshaked && facts.ring.unsynced >= STALLED {
@@ -56,7 +51,7 @@ pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
     let evidence = ProxyEvidence {
         standing: standing(&facts, is_new),
         awaits_rules: facts.ring.rules.obstacle.is_some(),
-        is_witness: !serves_mail(&config) && !serves_dovecot,
+        is_witness: config.is_witness(),
         has_fencing: facts.ring.fencing.is_some(),
         outcomes: outcomes.rows(clock::mono()),
         earlier_outcomes: outcomes.earlier_rows(clock::mono()),
@@ -69,6 +64,7 @@ pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
             .iter()
             .map(|check| check.protocol.name().to_owned())
             .collect(),
+        unchecked: unchecked(&config),
         proven_services: outcomes.proven_services(),
         rejections,
         backends: backends(daemon, &config),
@@ -79,6 +75,16 @@ pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
         watched,
     };
     evidence.fit(clock::real().0)
+}
+
+fn unchecked(config: &Config) -> Option<Unchecked> {
+    if !config.serves_dovecot() || !config.health_checks.is_empty() {
+        None
+    } else if config.expects_failover() {
+        Some(Unchecked::WithListener)
+    } else {
+        Some(Unchecked::WithoutListener)
+    }
 }
 
 fn standing(facts: &Facts, is_new: bool) -> Standing {

@@ -102,7 +102,10 @@ fn sessions_report(setup: &Setup, request: &RingSessions, me: MemberId) -> RingR
     let limit = request.limit.unwrap_or(MAX_SESSIONS).min(MAX_SESSIONS);
     let user = request.user.as_deref().filter(|name| !name.is_empty());
     let sessions = oldest_sessions(setup, user, request.backend, limit);
-    RingReport::of(me, sessions, limit, Vec::new(), Vec::new())
+    RingReport {
+        serves_dovecot: setup.daemon.user_table.config().load().serves_dovecot(),
+        ..RingReport::of(me, sessions, limit, Vec::new(), Vec::new())
+    }
 }
 
 fn failures_report(setup: &Setup, request: &RingWhy, me: MemberId) -> RingReport {
@@ -120,13 +123,11 @@ fn failures_report(setup: &Setup, request: &RingWhy, me: MemberId) -> RingReport
             MAX_DELIVERIES,
         )
     });
-    RingReport::of(
-        me,
-        sessions,
-        MAX_SESSIONS,
-        failures,
-        deliveries.unwrap_or_default(),
-    )
+    let deliveries = deliveries.unwrap_or_default();
+    RingReport {
+        serves_dovecot: setup.daemon.user_table.config().load().serves_dovecot(),
+        ..RingReport::of(me, sessions, MAX_SESSIONS, failures, deliveries)
+    }
 }
 
 /// Up to `limit + 1` sessions of this proxy. The extra one shows that there are more.

@@ -9,7 +9,7 @@ use crate::documents::Why;
 use crate::http::{Arguments, Document, Problem};
 use crate::plan::ListTooLarge;
 use crate::requests::{ApiError, RingWhy};
-use crate::ring_report::{RingFailure, RingReport, worded_proxy};
+use crate::ring_report::{RingFailure, RingReport, UNLISTED_SESSIONS, worded_proxy};
 use crate::rows::failure_text;
 use homing_core::Wall;
 use homing_core::wording::Wording;
@@ -129,14 +129,17 @@ fn state(user: &str, places: &[Why], report: &RingReport) -> String {
             .iter()
             .filter_map(|place| place.current.as_deref().or(place.hashed.as_deref())),
     );
+    let unlisted = if report.serves_dovecot {
+        format!("{UNLISTED_SESSIONS}.")
+    } else {
+        format!("{user} has no session.")
+    };
     match (backends.as_slice(), next.as_slice()) {
         ([], []) => format!("{user} cannot log in: no backend is in service for the user."),
         ([], [backend]) => {
-            format!("{user} has no session. The next login goes to backend {backend}.")
+            format!("{unlisted} The next login goes to backend {backend}.")
         }
-        ([], _) => format!(
-            "{user} has no session. The backend of the next login depends on the user's tag."
-        ),
+        ([], _) => format!("{unlisted} The backend of the next login depends on the user's tag."),
         _ => format!(
             "{user} is logged in: {sessions} on backend {}.",
             backends.join(" and ")

@@ -22,6 +22,9 @@ pub struct ProxyState {
     pub state: String,
     /// Whether the proxy has listeners for mail clients. A witness has none.
     pub serves_mail: bool,
+    /// The proxy serves Dovecot's login processes, whose clients and sessions no figure counts. Absent if it does not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub serves_dovecot: bool,
     /// Client connections, with or without a login.
     pub connections: u64,
     /// The proxy's limit on client connections.

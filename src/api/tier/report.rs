@@ -160,6 +160,11 @@ pub struct TierReport {
 }
 
 impl TierReport {
+    /// Whether any proxy serves Dovecot's login processes, whose sessions no figure counts.
+    pub fn serves_dovecot(&self) -> bool {
+        self.proxies.iter().any(|proxy| proxy.state.serves_dovecot)
+    }
+
     /// Joins the `reports` of the proxies. `asked`: the one that has asked them.
     pub fn join(
         request: &ShowTier,

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::document::{Answer, Cause, UnknownProxy};
 use super::silence::Pause;
+use super::unchecked::Unchecked;
 use super::watched::Watched;
 use crate::ring_report::{MAX_ROW_BYTES, fitting};
 use homing_core::availability::Objection;
@@ -173,6 +174,9 @@ pub struct ProxyEvidence {
     pub knows_clients: bool,
     /// The protocols of the health checks.
     pub checked_protocols: BTreeSet<String>,
+    /// `None`: the proxy has health checks, or does not serve Dovecot's processes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unchecked: Option<Unchecked>,
     /// The backends and protocols in which this proxy has ever served somebody.
     pub proven_services: Vec<(BackendId, String)>,
     /// Faults that keep clients from being served before they are counted, each with its duration in seconds.

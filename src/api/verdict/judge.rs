@@ -9,7 +9,7 @@ use super::outcomes::{FAILING_PER_SERVED, is_delivery, users_with};
 use super::symptom::{Place, Symptom};
 use super::{
     aliases, backends, certificates, clocks, lost_users, objections, outcomes, proxies, recovery,
-    text, tls_checks,
+    text, tls_checks, unchecked,
 };
 use homing_wire::outcomes::{HOLD, UserOutcome, UserSample};
 
@@ -33,6 +33,7 @@ pub fn judge(tier: &TierEvidence, previous: Option<&Verdict>) -> Option<Verdict>
         symptoms.extend(proxies::unresponsive(tier, &previous.unknown_proxies));
     }
     symptoms.extend(certificates::symptoms(tier));
+    symptoms.extend(unchecked::symptoms(tier));
     symptoms.extend(recovery::symptoms(tier));
     symptoms.extend(aliases::symptoms(tier));
     symptoms.extend(clocks::symptoms(tier));

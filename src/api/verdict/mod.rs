@@ -8,6 +8,7 @@
 //! | `evidence`, `watched` | what each proxy reports |
 //! | `outcomes`, `unproven`, `silence`, `lost_users` | the rules for real logins and deliveries |
 //! | `backends`, `tls_checks`, `proxies`, `certificates`, `aliases`, `clocks` | the rules that need no clients |
+//! | `unchecked` | the rule for backends that nothing checks behind Dovecot's login processes |
 //! | `listeners` | the rules for connections that name no user |
 //! | `objections` | what a proxy finds wrong with its own state |
 //! | `recovery` | why health leaves a backend as it is |
@@ -32,6 +33,7 @@ mod silence;
 mod symptom;
 mod text;
 mod tls_checks;
+mod unchecked;
 mod unproven;
 mod watched;
 
@@ -43,6 +45,7 @@ pub use evidence::{
 };
 pub use judge::judge;
 pub use silence::Pause;
+pub use unchecked::Unchecked;
 pub use watched::{
     AliasesInForce, CertificateUse, CheckedService, FailureKind, TlsCheckFailure, Watched,
     WatchedCertificate,

@@ -41,7 +41,6 @@ use homing_os::wiping_allocator::wipe_freed_memory;
 use homing_proxy::MailProxy;
 use homing_settings::bound_listener::{BoundListener, Service};
 use homing_settings::files::SetupError;
-use homing_settings::mail::serves_only_mail;
 use homing_settings::{Config, HealthCheck};
 use homing_user_table::UserTable;
 use homing_wire::health::MarkLine;
@@ -468,7 +467,7 @@ impl Worker {
             false => Vec::new(),
         };
         let mut protocols = self.setup.mail.registry.sessions.login_protocols();
-        let has_unseen_sessions = !self.config.is_witness() && !serves_only_mail(&self.config);
+        let has_unseen_sessions = self.config.serves_dovecot();
         let slots = snapshot.backends.iter().enumerate();
         let backends = slots.filter_map(|(slot, backend)| {
             let backend = backend.as_ref()?;

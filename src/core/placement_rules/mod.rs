@@ -15,7 +15,7 @@
 pub mod meaning;
 mod messages;
 
-use homing_wire::ring::{MemberId, PlacementRule, Stance};
+use homing_wire::ring::{MemberId, PlacementRule, RulesLine, Stance};
 
 pub use messages::{Difference, Obstacle, Reason, Refusal, RulesEvent};
 
@@ -35,6 +35,8 @@ pub enum Service {
 pub struct ConfiguredRules {
     /// Which clients the process serves.
     pub service: Service,
+    /// Release 1.2 took a proxy with this file for a witness, so it may have served by other rules than the others.
+    pub was_taken_for_witness: bool,
     /// The rules that apply to those clients.
     pub rules: Vec<PlacementRule>,
 }
@@ -96,6 +98,18 @@ impl Peer {
             Stance::Drained | Stance::Waiting => None,
         }
     }
+}
+
+/// What a witness or a proxy that stops adds to its line, so that [`may_hide_rules`] does not apply. No proxy that
+/// serves has this rule, so it is never a difference.
+pub(crate) fn no_clients() -> PlacementRule {
+    PlacementRule::new("clients", 0, "none")
+}
+
+/// Whether `line` may be that of a proxy of release 1.2 that has served while it took itself for a witness.
+pub(crate) fn may_hide_rules(line: &RulesLine) -> bool {
+    let is_of_witness = |rule: &PlacementRule| rule.setting == "director_user_expire";
+    line.stance == Stance::Uninvolved && line.rules.iter().all(is_of_witness)
 }
 
 fn find<'r>(setting: &str, rules: &'r [PlacementRule]) -> Option<&'r PlacementRule> {

@@ -29,7 +29,7 @@ use homing_proxy::config::{ProxyFiles, ServiceBuilder};
 use homing_proxy::session_limit::ProcessLimits;
 use homing_settings::network::SystemNetwork;
 use homing_settings::{
-    self as settings, Clients, Config, ListenAddress, ListenerKind, SharedConfig, Sockets, table,
+    self as settings, Config, ListenAddress, ListenerKind, SharedConfig, Sockets, table,
 };
 
 /// The command line wins.
@@ -101,14 +101,9 @@ pub(super) fn direct(
     };
 
     let handed = origin.handed.iter().map(|it| (it.kind, &it.place));
-    let mut all = origin
-        .kept
-        .iter()
-        .map(|it| (it.kind, &it.place))
-        .chain(handed.clone());
     // Connections outlive a listener that an upgrade removes.
     let has_relays = origin.before.iter().any(|it| !it.relays.is_empty());
-    let serves_dovecot = has_relays || all.any(|(kind, _)| kind.clients() == Clients::Dovecot);
+    let serves_dovecot = has_relays || settings.serves_dovecot();
     let lease_end = origin.before.as_ref().map(|before| before.lease());
     let mail = load_services(&shared, origin.before.as_mut())?;
     let restored = match &mut origin.before {
@@ -127,7 +122,7 @@ pub(super) fn direct(
     let port =
         |(kind, place): (_, &ListenAddress)| place.tcp().filter(|_| kind == ListenerKind::Health);
     let health = match origin.master {
-        // The file has no listeners there.
+        // No listener of the file is opened there.
         Some(_) => handed.rev().find_map(port),
         None => settings
             .listeners

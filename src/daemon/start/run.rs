@@ -27,7 +27,7 @@ use crate::{dovecot_log, systemd};
 use homing_dovecot::sessions;
 use homing_os::privileges;
 use homing_settings::network::SystemNetwork;
-use homing_settings::{self as settings, Config, ListenerKind, Loaded, Problem, Sockets};
+use homing_settings::{self as settings, Config, HandedSocket, Loaded, Problem, Sockets};
 
 /// Why `homing run` ends early.
 enum Failure {
@@ -121,11 +121,11 @@ pub fn dovecot_service(args: &RunOptions) -> ExitCode {
         }
         Err(error) => return fail(Refused::environment(error)),
     };
-    let rings = service
-        .listeners
-        .iter()
-        .filter(|it| it.kind == ListenerKind::Ring);
-    let sockets = Sockets::HandedOver(rings.filter_map(|it| it.place.tcp()).collect());
+    let handed = service.listeners.iter().map(|listener| HandedSocket {
+        kind: listener.kind,
+        address: listener.place.tcp(),
+    });
+    let sockets = Sockets::HandedOver(handed.collect());
     let mut loaded = match load(args, &sockets) {
         Ok(loaded) => loaded,
         Err(problems) => {

@@ -14,6 +14,7 @@ use crate::listening::listener::Listed;
 use crate::listening::own_address;
 use crate::listening::own_backends;
 use crate::listening::own_logins;
+use crate::listening::role::{self, HandedSocket};
 use crate::proxy::mail;
 use crate::proxy::mail_auth::MailAuth;
 use crate::schema::table::Spec;
@@ -40,9 +41,8 @@ const CLIENT_TIMEOUT: u64 = 50;
 pub enum Sockets {
     /// From the `[[listener]]` tables.
     FromSettings,
-    /// Handed over by the process that started us; these are the addresses of its ring listeners, in its
-    /// order. `[[listener]]` tables come on top and need not exist.
-    HandedOver(Vec<SocketAddr>),
+    /// Handed over by Dovecot's master, in its order. No `[[listener]]` table is opened.
+    HandedOver(Vec<HandedSocket>),
     /// Will be handed over, and are not known yet.
     Unseen,
 }
@@ -66,13 +66,9 @@ pub(crate) fn resolve(
     let lists = [key::director_servers, key::director_mail_servers].map(|key| document.list(key));
     let network = &CachedNetwork::new(network, servers::host_names(lists[0], lists[1]));
     let are_named = named_proxies::are_named(lists[0]);
+    let handed = sockets.ring_addresses();
     if are_named {
-        let handed = match sockets {
-            Sockets::FromSettings => Some(&[][..]),
-            Sockets::HandedOver(ring) => Some(&ring[..]),
-            Sockets::Unseen => None,
-        };
-        named_proxies::resolve(&mut document, &mut s, handed, network, problems);
+        named_proxies::resolve(&mut document, &mut s, handed.as_deref(), network, problems);
     } else {
         own_address::fill(&mut document, network, problems);
     }
@@ -107,6 +103,7 @@ pub(crate) fn resolve(
         .collect();
     let own = document.listeners.iter().filter_map(Listed::own_backends);
     own_backends::resolve(own, &mut s, network, problems);
+    role::follow_master(&mut s, &document.listeners, sockets, problems);
     s.has_lmtp_backend_timeout = document.place(key::lmtp_backend_timeout).is_some();
     s.has_move_limit = document.place(key::director_max_parallel_moves).is_some();
     s.has_usual_checks = s.health_checks.is_empty();
@@ -116,11 +113,7 @@ pub(crate) fn resolve(
     let (proxies, backends) = (key::director_servers, key::director_mail_servers);
     let (proxies, at) = (document.list(proxies), document.place(backends));
     let backends = document.list(backends);
-    let handed = match sockets {
-        Sockets::FromSettings => Vec::new(),
-        Sockets::HandedOver(ring) => ring.clone(),
-        Sockets::Unseen => vec![servers::likely_listener(proxies)],
-    };
+    let handed = handed.unwrap_or_else(|| vec![servers::likely_listener(proxies)]);
     let ring = servers::ring_listeners(&handed, &s.listeners);
     if !are_named {
         (s.director_servers, s.own_member) = servers::proxies(proxies, &ring, network, problems);
@@ -134,13 +127,7 @@ pub(crate) fn resolve(
     mail::check_backends(&s, network, at, problems);
     warn_of_unnamed_balancers(&s, problems);
     warn_of_lonely_checks(&s, sockets, problems);
-    let is_service = *sockets == Sockets::Unseen;
-    fencing::check(
-        &s,
-        document.place(key::director_fencing),
-        is_service,
-        problems,
-    );
+    fencing::check(&s, document.place(key::director_fencing), problems);
     for (host, error) in network.substituted() {
         let what = format!("'{host}' is not found, so its last addresses apply: {error}");
         problems.warning(None, "", what);
@@ -157,13 +144,20 @@ fn is_possible(listener: &Listener, network: &dyn Network) -> bool {
 
 /// Checks, also the usual ones for mail clients, whose results the other proxies never learn about.
 fn warn_of_lonely_checks(s: &Config, sockets: &Sockets, problems: &mut Problems<'_>) {
-    let votes = s.listeners.iter().any(|it| it.kind == ListenerKind::Health);
+    let votes = s.holds(ListenerKind::Health);
     let is_ring = s.director_servers.len() > 1;
-    let from_settings = *sockets == Sockets::FromSettings;
+    let are_known = *sockets != Sockets::Unseen;
     let has_standby = s.tags.iter().any(|tag| tag.standby.is_some());
-    if is_ring && !s.health_checks.is_empty() && !votes && from_settings {
-        let what = "There are checks, other proxies, and no [[listener]] of type health to learn of \
-                    their checks: failures are only reported. A majority of the proxies needs one";
+    if is_ring && !s.health_checks.is_empty() && !votes && are_known {
+        let listener = if s.under_master.is_some() {
+            "inet_listener named health in Dovecot's service director"
+        } else {
+            "[[listener]] of type health"
+        };
+        let what = format!(
+            "There are checks, other proxies, and no {listener} to learn of their checks: failures are only \
+             reported. A majority of the proxies needs one"
+        );
         problems.warning(None, "health_check", what);
     } else if is_ring && !votes && s.is_witness() && (s.director_fencing || has_standby) {
         let what = "This witness has no [[listener]] of type health, and so no vote: nothing fails over while a proxy \

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
+use homing_core::placement_rules::Service;
 use homing_mail::Protocol;
 use homing_mail::routed::RoutedProtocol;
 use rustls::pki_types::DnsName;
@@ -15,7 +16,7 @@ use crate::loading::problem::Problems;
 use crate::schema::table::{self, Spec};
 use crate::tier::health;
 use crate::tier::network::Network;
-use crate::{BackendTls, Clients, Config, key};
+use crate::{BackendTls, Config, key};
 
 /// Whether there are listeners for mail clients.
 pub fn serves_mail(settings: &Config) -> bool {
@@ -47,9 +48,7 @@ pub fn serves_doveadm(settings: &Config) -> bool {
 
 /// Whether there are listeners for mail clients, and none for Dovecot's processes.
 pub fn serves_only_mail(settings: &Config) -> bool {
-    let mut listeners = settings.listeners.iter();
-    let needs_dovecot = listeners.any(|it| it.kind.clients() == Clients::Dovecot);
-    serves_mail(settings) && !needs_dovecot
+    settings.role() == Service::Mail
 }
 
 /// Whether Dovecot's auth checks the passwords of mail clients at Homing itself.

@@ -30,8 +30,10 @@ macro_rules! declare_settings {
             pub proxy_names: std::collections::BTreeMap<homing_wire::identity::MemberId, homing_wire::dns_name::DnsName>,
             /// The `srv:` items of `director_mail_servers`, whose other items may be none.
             pub backend_services: Vec<$crate::MailService>,
-            /// The `[[listener]]` tables. Empty when Dovecot's master hands the sockets over.
+            /// The `[[listener]]` tables. None is opened under Dovecot's master: see [`Config::role`].
             pub listeners: Vec<Listener>,
+            /// `None`: the proxy opens its `listeners`.
+            pub under_master: Option<$crate::UnderMaster>,
             /// The host names among the `backends` of listeners.
             pub relays: Vec<$crate::ServerAddress>,
             /// How backends are checked; empty: they are not.
@@ -81,6 +83,7 @@ macro_rules! declare_settings {
                     proxy_names: Default::default(),
                     backend_services: Vec::new(),
                     listeners: Vec::new(),
+                    under_master: None,
                     relays: Vec::new(),
                     health_checks: Vec::new(),
                     has_usual_checks: false,
@@ -105,6 +108,7 @@ macro_rules! declare_settings {
                 self.proxy_names.clone_from(&running.proxy_names);
                 self.backend_services.clone_from(&running.backend_services);
                 self.listeners.clone_from(&running.listeners);
+                self.under_master.clone_from(&running.under_master);
                 self.relays.clone_from(&running.relays);
             }
         }

@@ -4,7 +4,6 @@ use homing_wire::ring::{MAX_ROLL_PROXIES, MAX_VOTERS};
 use homing_wire::words::counted;
 
 use super::servers;
-use crate::listening::listener_kind::Clients;
 use crate::loading::problem::Problems;
 use crate::{Config, key};
 
@@ -13,7 +12,7 @@ const KEY: &str = key::director_fencing.name;
 const MIN_USER_EXPIRE: u32 = 180;
 
 /// `at`: where the setting is in the file.
-pub(crate) fn check(s: &Config, at: Option<usize>, has_dovecot: bool, problems: &mut Problems<'_>) {
+pub(crate) fn check(s: &Config, at: Option<usize>, problems: &mut Problems<'_>) {
     if !s.director_fencing {
         return;
     }
@@ -43,8 +42,7 @@ pub(crate) fn check(s: &Config, at: Option<usize>, has_dovecot: bool, problems: 
                     lease";
         problems.warning(at, KEY, what);
     }
-    let mut listeners = s.listeners.iter();
-    if has_dovecot || listeners.any(|it| it.kind.clients() == Clients::Dovecot) {
+    if s.serves_dovecot() {
         let what = "Dovecot's login processes cannot be fenced: their sessions go on when this proxy loses its lease";
         problems.warning(at, KEY, what);
     }

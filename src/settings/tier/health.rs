@@ -20,7 +20,6 @@ use crate::proxy::mail::{is_tls_port, port_key};
 use crate::schema::keys::{self, HEALTH_KEYS, string, string_or_number};
 use crate::schema::value::InvalidValue;
 use crate::{BackendTls, CheckTls, Config, HealthCheck, ListenerKind, TagSettings};
-use crate::{Clients, Listener};
 
 /// Most checks. A backend has a few services.
 const MAX_CHECKS: usize = 16;
@@ -76,6 +75,8 @@ pub(crate) fn read(
 }
 
 /// Adds the default checks. A file without checks gets one for each service at which clients log in.
+///
+/// Dovecot's login processes get none: their site may have poolmon, and only its operator may begin failovers.
 ///
 /// A witness checks IMAP until a proxy has told it its checks ([`Config::checks_after`]).
 ///
@@ -213,21 +214,8 @@ pub(super) fn new(protocol: Protocol, port: u16) -> HealthCheck {
 }
 
 impl Config {
-    /// Whether all its listeners are for proxies and operators. Dovecot's master passes its listeners, so settings
-    /// without any are not those of a witness.
-    pub fn is_witness(&self) -> bool {
-        let is_inner = |listener: &Listener| {
-            matches!(
-                listener.kind.clients(),
-                Clients::Directors | Clients::Operators
-            )
-        };
-        !self.listeners.is_empty() && self.listeners.iter().all(is_inner)
-    }
-
     pub(super) fn is_voting_witness(&self) -> bool {
-        let mut kinds = self.listeners.iter().map(|listener| listener.kind);
-        self.is_witness() && kinds.any(|kind| kind == ListenerKind::Health)
+        self.is_witness() && self.holds(ListenerKind::Health)
     }
 }
 

@@ -1,8 +1,8 @@
 //! The settings that decide on which backend a user is, as the ring compares them.
 
+use crate::Config;
 use crate::mail::serves_mail;
 use crate::table::{Spec, TABLE};
-use crate::{Clients, Config};
 use homing_core::placement_rules::{ConfiguredRules, Service, meaning};
 use homing_wire::ring::PlacementRule;
 
@@ -34,17 +34,8 @@ pub(crate) fn hash_meaning(config: &Config) -> u32 {
 impl Config {
     /// The placement rules that apply to this configuration's listeners.
     pub fn placement_rules(&self) -> ConfiguredRules {
-        let mut clients = self
-            .listeners
-            .iter()
-            .map(|listener| listener.kind.clients());
-        let service = if self.is_witness() {
-            Service::Witness
-        } else if serves_mail(self) && !clients.any(|kind| kind == Clients::Dovecot) {
-            Service::Mail
-        } else {
-            Service::Lookups
-        };
+        let service = self.role();
+        let master = self.under_master.as_ref();
         let rule = |spec: &Spec| {
             let rule = spec.rule.filter(|rule| match rule.scope {
                 RuleScope::Mail => serves_mail(self),
@@ -56,6 +47,7 @@ impl Config {
         };
         ConfiguredRules {
             service,
+            was_taken_for_witness: master.is_some_and(|master| master.was_taken_for_witness),
             rules: TABLE.iter().filter_map(rule).collect(),
         }
     }

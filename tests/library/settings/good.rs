@@ -7,8 +7,8 @@ use std::time::Duration;
 use homing::settings::mail::serves_only_mail;
 use homing::settings::table::{LISTENER_KEYS, Reload, TABLE};
 use homing::settings::{
-    Config, FlushUri, ListenAddress, ListenerKind, Loaded, Sockets, diff, load_with, parse,
-    reference,
+    Config, FlushUri, HandedSocket, ListenAddress, ListenerKind, Loaded, Sockets, diff, load_with,
+    parse, reference,
 };
 
 use super::support::Lab;
@@ -284,9 +284,53 @@ fn director_lists() {
 }
 
 #[test]
+fn the_masters_sockets_decide_the_role_and_no_table_is_opened() {
+    let load = |kinds: &[ListenerKind], table: &str| {
+        let handed = kinds.iter().map(|&kind| HandedSocket {
+            kind,
+            address: None,
+        });
+        let sockets = Sockets::HandedOver(handed.collect());
+        parse(Path::new("t"), &format!("{BACKEND}{table}"), &Lab, &sockets).unwrap()
+    };
+    let director = [ListenerKind::Login, ListenerKind::Admin];
+    let health = "[[listener]]\ntype = 'health'\naddress = '10.1.0.2:9092'\n";
+    let imap = "[[listener]]\ntype = 'imap'\n";
+    let admin = "[[listener]]\ntype = 'admin'\npath = '/run/dovecot/director-admin'\n";
+    for (table, faults, was_witness) in [
+        ("", 0, false),
+        (health, 1, true),
+        (imap, 1, false),
+        (admin, 0, true),
+    ] {
+        let Loaded { settings, warnings } = load(&director, table);
+        assert!(
+            settings.serves_dovecot() && settings.health_checks.is_empty(),
+            "{table}"
+        );
+        let unopened = warnings
+            .iter()
+            .filter(|warning| warning.is_fault && warning.what.contains("not opened"));
+        assert_eq!(unopened.count(), faults, "{warnings:?}");
+        let placement = settings.placement_rules();
+        assert!(
+            placement
+                .rules
+                .iter()
+                .any(|rule| rule.setting == "auth_master_user_separator")
+        );
+        assert_eq!(placement.was_taken_for_witness, was_witness, "{table}");
+    }
+    assert!(load(&[ListenerKind::Admin], "").settings.is_witness());
+}
+
+#[test]
 fn sockets_that_are_handed_over() {
     let text = format!("director_servers = \"10.1.0.2 10.1.0.3\"\n{BACKEND}");
-    let handed = Sockets::HandedOver(vec!["10.1.0.3:9090".parse().unwrap()]);
+    let handed = Sockets::HandedOver(vec![HandedSocket {
+        kind: ListenerKind::Ring,
+        address: "10.1.0.3:9090".parse().ok(),
+    }]);
     let loaded = parse(Path::new("t"), &text, &Lab, &handed).unwrap();
     assert_eq!(
         loaded.settings.own_member,

@@ -64,6 +64,19 @@ fn notes_name_what_the_health_checks_would_miss() {
 }
 
 #[test]
+fn a_listener_that_dovecots_service_does_not_open_fails_the_check_but_can_start() {
+    let site = Site::new()
+        .alone()
+        .listen("health", ([127, 0, 0, 1], 9092).into(), "");
+    site.write();
+    let fault = "This health listener is not opened";
+    let (status, _, err) = check(&site, &["--dovecot-service"]);
+    assert!(status == 78 && err.contains(fault), "{err}");
+    let (status, out, err) = check(&site, &["--dovecot-service", "--can-start"]);
+    assert!(status == 0 && out.contains(fault), "{out}{err}");
+}
+
+#[test]
 fn what_check_accepts_run_starts_with() {
     let site = Site::new();
     let whole = site.text();

@@ -8,4 +8,5 @@ pub mod parked;
 pub mod secrets;
 pub mod silent_clients;
 pub mod spread;
+pub mod status;
 pub mod stickiness;

@@ -102,7 +102,7 @@ function proxyRow(proxy) {
   const row = element("tr", {},
     element("td", {}, proxy.proxy, smallPrint(about)),
     element("td", {}, ...statePills(kind, proxy.state, conditionOfProxy(proxy.proxy))),
-    ...trafficCells(proxy.traffic),
+    ...trafficCells(proxy.serves_dovecot && !proxy.serves_mail ? null : proxy.traffic),
     element("td", {}, canStop ? "yes" : "no", smallPrint(proxy.stop_obstacles.join("; "))));
   row.dataset.key = proxy.proxy;
   return row;

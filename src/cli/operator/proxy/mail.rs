@@ -9,7 +9,7 @@ use crate::operator::ring::ring_report;
 use crate::operator::{Done, connect};
 use homing_api::documents::MailSession;
 use homing_api::requests::RingSessions;
-use homing_api::ring_report::RingSession;
+use homing_api::ring_report::{RingSession, UNLISTED_SESSIONS};
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::{Command, MailSessionRow};
 
@@ -62,6 +62,9 @@ pub(crate) fn of_ring(common: &AdminOptions, request: RingSessions) -> Done {
         true => output::json(&report)?,
         false => print_of_ring(&report.sessions, common.wide)?,
     }
+    if report.serves_dovecot && !common.json {
+        eprintln!("{UNLISTED_SESSIONS}");
+    }
     Ok(outcome)
 }
 
@@ -96,6 +99,9 @@ fn list(
             "these are the sessions at {place} alone: the ring has {count} proxies, and -a may be given several times; \
              `homing user sessions` asks all"
         );
+    }
+    if !common.json && rows.is_empty() && !client.features()?.is_mail_only {
+        eprintln!("{UNLISTED_SESSIONS}");
     }
     let rows = rows.into_iter();
     Ok(rows.map(|row| MailSession::of(row, Some(&place))).collect())

@@ -27,6 +27,9 @@ struct StopVerdict {
     obstacles: Vec<String>,
     /// Client connections that a stop would end.
     connections: u64,
+    /// Dovecot's login processes ask the proxy, and `connections` lacks their clients.
+    #[serde(skip)]
+    serves_dovecot: bool,
 }
 
 /// `proxy`: as the operator has named it; `None`: the one that is asked.
@@ -40,6 +43,7 @@ fn judge(client: &mut Client, proxy: Option<&str>) -> Result<StopVerdict, Failur
         can_stop: obstacles.is_empty(),
         obstacles,
         connections: summary.state.connections,
+        serves_dovecot: summary.state.serves_dovecot,
     })
 }
 
@@ -78,6 +82,11 @@ pub(crate) fn can_stop(common: &AdminOptions, proxy: Option<&str>) -> Done {
             "No, {} is needed: {}",
             verdict.proxy,
             verdict.obstacles.join("; ")
+        ),
+        _ if verdict.serves_dovecot => format!(
+            "Yes, {} can stop as far as Homing knows. It does not count the clients of Dovecot's login processes \
+             there, and their logins fail while it is stopped: take that host out of the load balancer first",
+            verdict.proxy
         ),
         0 => format!("Yes, {} can stop: it has no clients", verdict.proxy),
         clients => format!(

@@ -48,7 +48,7 @@ fn judge(summary: &ProxySummary, settings: &TierSettings) -> Result<(), Failure>
     });
     if has_fencing {
         Ok(())
-    } else if may_serve_dovecot(proxy, settings) {
+    } else if state.serves_dovecot || may_serve_dovecot(proxy, settings) {
         Err(refusal(proxy, "may serve Dovecot's processes", STOP))
     } else if state.connections > 0 {
         let state = format!("has {}", counted(state.connections, "client"));
@@ -60,7 +60,8 @@ fn judge(summary: &ProxySummary, settings: &TierSettings) -> Result<(), Failure>
     }
 }
 
-/// No drain ends the lookups of Dovecot's processes. A service of Dovecot's master has no listeners in its file.
+/// No drain ends the lookups of Dovecot's processes. An older proxy does not say whether it has any, so its settings
+/// decide. A service of Dovecot's master has no listeners in its file.
 fn may_serve_dovecot(proxy: &str, settings: &TierSettings) -> bool {
     let kinds = Vec::from_iter(settings.items.iter().filter_map(|setting| {
         value_at(setting, proxy)?;

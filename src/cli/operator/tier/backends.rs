@@ -38,6 +38,9 @@ pub(super) struct BackendRow {
     drained_by: Option<String>,
     pub traffic: TrafficSummary,
     protocols: Vec<ProtocolSummary>,
+    /// The backend may have sessions of Dovecot's login processes, which `traffic` lacks.
+    #[serde(skip)]
+    serves_dovecot: bool,
 }
 
 impl BackendRow {
@@ -69,6 +72,7 @@ impl BackendRow {
                 drain,
                 traffic: summary.traffic,
                 protocols: summary.protocols,
+                serves_dovecot: tier.serves_dovecot(),
             }
         };
         Ok(sorted.into_iter().map(row).collect())
@@ -170,7 +174,7 @@ pub(super) fn table(rows: &[BackendRow]) -> Table {
         table.row(
             state
                 .into_iter()
-                .chain(figures::summary_cells(&row.traffic))
+                .chain(figures::known_cells(&row.traffic, row.serves_dovecot))
                 .chain([output::cell(login)]),
         );
         table.problem(row.state() != "up" || backend.condition.is_some());

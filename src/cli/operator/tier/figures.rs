@@ -27,6 +27,15 @@ pub(super) fn summary_cells(traffic: &TrafficSummary) -> [String; 6] {
     cells(traffic.sessions, &traffic.per_second)
 }
 
+/// As [`summary_cells`]. Where Dovecot's login processes may have sessions, a count of 0 is left out.
+pub(super) fn known_cells(traffic: &TrafficSummary, serves_dovecot: bool) -> [String; 6] {
+    let mut cells = summary_cells(traffic);
+    if serves_dovecot && traffic.sessions == 0 {
+        cells[0] = "-".to_owned();
+    }
+    cells
+}
+
 /// One login in half a minute must not look like none.
 pub(super) fn rate(value: f64) -> String {
     let digits = match value {

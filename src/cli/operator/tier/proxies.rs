@@ -111,7 +111,7 @@ pub(super) fn table(tier: &TierReport, verdict: Option<&Verdict>) -> Table {
         table.row(
             start
                 .into_iter()
-                .chain(figures::summary_cells(&proxy.traffic))
+                .chain(figures::known_cells(&proxy.traffic, state.serves_dovecot))
                 .chain(rest),
         );
         table.problem(state.state != ProxyState::SERVING || condition.is_some());

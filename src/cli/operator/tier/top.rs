@@ -127,8 +127,13 @@ fn view(
     } else {
         "tier".to_owned()
     };
+    let sessions = match (tier.serves_dovecot(), tier.traffic.sessions) {
+        (true, 0) => "sessions at Dovecot's login processes are not counted".to_owned(),
+        (true, _) => format!("{sessions} sessions, without those at Dovecot's login processes"),
+        (false, _) => format!("{sessions} sessions"),
+    };
     let mut text = format!(
-        "{}  {scope}: {sessions} sessions\nper second: {logins} logins, {failures} failed, {deliveries} mails, {to_backend} \
+        "{}  {scope}: {sessions}\nper second: {logins} logins, {failures} failed, {deliveries} mails, {to_backend} \
          in, {to_client} out\n",
         output::time(clock::real().0)
     );

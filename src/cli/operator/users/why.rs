@@ -19,7 +19,7 @@ use homing_api::operator::conversation::block_on;
 use homing_api::operator::user_summary::{ShowUser, UserSummary};
 use homing_api::operator::why::{self, ExplainUser};
 use homing_api::requests::RingWhy;
-use homing_api::ring_report::RingReport;
+use homing_api::ring_report::{RingReport, UNLISTED_SESSIONS};
 use homing_api::rows::failure_text;
 use homing_api::user_tag::TagSource;
 use homing_core::ip_text::ip_text;
@@ -144,11 +144,14 @@ fn print_with_ring(args: &WhyArgs, places: &[Why], report: &RingReport) -> Resul
         .map(|why| text(why, output::terminal()))
         .collect();
     output::print(&texts.join("\n"))?;
-    if report.sessions.is_empty() {
-        output::print("\nno sessions at the proxies that have responded\n")?;
-    } else {
+    if !report.sessions.is_empty() {
         output::print("\nsessions:\n")?;
         mail::print_of_ring(&report.sessions, args.common.wide)?;
+    }
+    if report.serves_dovecot {
+        output::print(&format!("\n{UNLISTED_SESSIONS}\n"))?;
+    } else if report.sessions.is_empty() {
+        output::print("\nno sessions at the proxies that have responded\n")?;
     }
     if report.failures.is_empty() {
         output::print("\nno failed logins at the proxies that have responded\n")?;

@@ -13,7 +13,8 @@ use crate::Mono;
 use crate::placement_rules::meaning::STANDBY;
 use crate::placement_rules::{
     ConfiguredRules, Contact, Difference, Obstacle, Peer, Refusal, RulesEvent, RulesGate, Service,
-    any_obstacle, changed, commoner_rules, differ, longest_expiry, serving_obstacle, unshared,
+    any_obstacle, changed, commoner_rules, differ, longest_expiry, may_hide_rules, no_clients,
+    serving_obstacle, unshared,
 };
 use crate::ring::driver::{ConnId, Event, LocalProxy};
 use crate::ring::leases::{LOOK, MARGIN, RollOutcome};
@@ -51,6 +52,8 @@ pub(crate) struct RulesKeeper {
     is_outdated: bool,
     /// Two processes of one name would outbid each other without a pause.
     next_outbidding: Mono,
+    /// The ring has had a line for which [`may_hide_rules`] holds, so this start may be part of an upgrade.
+    has_seen_hidden_rules: bool,
     others: PeerRules,
     /// The proxies that an operator has taken out of the tier, this one included.
     drained: BTreeSet<MemberId>,
@@ -81,6 +84,7 @@ impl RulesKeeper {
             changing: Vec::new(),
             is_outdated: false,
             next_outbidding: now.mono,
+            has_seen_hidden_rules: false,
             others: PeerRules::default(),
             drained: BTreeSet::new(),
             status: RulesStatus::default(),
@@ -198,6 +202,7 @@ impl RulesKeeper {
             self.others.note_end(line, left, tier);
             return false;
         }
+        self.has_seen_hidden_rules |= may_hide_rules(line);
         if line.proxy != self.own.proxy {
             return self.others.take(line, tier);
         }
@@ -221,7 +226,7 @@ impl RulesKeeper {
 
     /// The process ends, and no other takes its sessions over.
     pub fn stop(&mut self, tier: &mut TierState) {
-        self.set_line(Stance::Uninvolved, Vec::new(), tier);
+        self.set_line(Stance::Uninvolved, vec![no_clients()], tier);
     }
 
     pub fn request_review(&mut self) {
@@ -291,16 +296,27 @@ impl RulesKeeper {
         let new = unshared(&self.own.rules, heard);
         let superior =
             serving_obstacle(&new, peers).or_else(|| commoner_rules(&self.own.rules, &new, peers));
+        let obstacle = any_obstacle(&new, peers);
+        if self.has_served_unguarded() && (superior.is_some() || obstacle.is_some()) {
+            self.set_stance(Stance::Uninvolved, tier);
+            return None;
+        }
         if superior.is_some() {
             self.set_stance(Stance::Waiting, tier);
             return superior;
         }
         self.set_stance(Stance::Opening, tier);
-        let obstacle = any_obstacle(&new, peers);
         if obstacle.is_none() && self.is_informed(&new, tier) {
             self.set_stance(Stance::Serving, tier);
         }
         obstacle
+    }
+
+    /// Whether the process before this one may have served by these rules without telling them. The difference then
+    /// exists already, and must stop nobody. So this proxy serves as an uninvolved one: all report its rules, and none
+    /// waits for it.
+    fn has_served_unguarded(&self) -> bool {
+        self.configured.was_taken_for_witness && self.has_seen_hidden_rules
     }
 
     /// The change has passed its check, so only a proxy that has opened at the same moment is in its way.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::Mono;
 use crate::members::MAX_MEMBERS;
-use crate::placement_rules::{Contact, Peer, differ};
+use crate::placement_rules::{Contact, Peer, differ, may_hide_rules};
 use crate::ring::leases::{LEASE, RollOutcome, SILENT_AFTER, fingerprint, predecessor_fingerprint};
 use crate::ring::tier::TierState;
 use homing_wire::ring::{Attendance, Fingerprint, MemberId, PlacementRule, RulesLine, Stance};
@@ -218,12 +218,13 @@ impl PeerRules {
     }
 
     /// The lines for a new neighbour, or for the next process. With fencing its own roll calls say who has gone.
+    ///
+    /// A line that may hide rules stops nobody, and its proxy needs it after an upgrade, however long that takes.
     pub fn lines(&self, tier: &TierState) -> Vec<RulesLine> {
         let now = tier.now().mono;
-        let current = self
-            .known
-            .values()
-            .filter(|known| tier.has_fencing() || !known.is_overdue(now));
+        let current = self.known.values().filter(|known| {
+            tier.has_fencing() || !known.is_overdue(now) || may_hide_rules(&known.line)
+        });
         let ended = self.ended.iter().map(|(&proxy, ended)| RulesLine {
             proxy,
             number: ended.until.duration_since(now).as_millis() as u64,

@@ -9,6 +9,7 @@ use homing_wire::ring::{PlacementRule, RingLevel};
 fn rules(expiry: u32, domain: &str) -> ConfiguredRules {
     ConfiguredRules {
         service: Service::Mail,
+        was_taken_for_witness: false,
         rules: vec![
             PlacementRule::new("director_user_expire", expiry, &format!("{expiry} s")),
             PlacementRule::new("auth_default_domain", meaning::of_domain(domain), domain),
@@ -70,6 +71,37 @@ fn a_line_goes_on_once_and_ours_is_repeated_only_while_rules_differ() {
     assert_eq!(sent(&mut s).len(), 2);
     s.pass(1);
     assert_eq!(sent(&mut s).len(), 1);
+}
+
+#[test]
+fn only_a_former_witness_of_an_older_release_goes_on_with_its_difference() {
+    let (older, newer) = ("0", "0\tclients\t0\t0\tnone");
+    for (was_taken_for_witness, last_line, gate) in [
+        (true, older, RulesGate::Open),
+        (true, newer, RulesGate::Blocked),
+        (false, older, RulesGate::Blocked),
+    ] {
+        let mut s = Scripted::started(&Setup::default());
+        s.ring.enable_rules(ConfiguredRules {
+            service: Service::Lookups,
+            was_taken_for_witness,
+            ..rules(900, "")
+        });
+        let right = s.answered(33);
+        s.ring
+            .tier
+            .mesh
+            .connection_mut(right)
+            .pretend_level(RingLevel::RULES);
+        s.say(
+            right,
+            &from("RULES", 33, 7, "5\tauth_default_domain\t1\t1\tx"),
+        );
+        s.say(right, &from("RULES", 32, 7, last_line));
+        assert_eq!(s.ring.snapshot().rules_gate, gate, "{last_line}");
+        let differences = s.ring.view().rules.differences;
+        assert_eq!(differences.len(), usize::from(gate == RulesGate::Open));
+    }
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use super::TierState;
 use crate::expiry::Expiry;
 use crate::pairs::{self, Standbys};
-use crate::placement_rules::{ConfiguredRules, RulesGate, Service, meaning};
+use crate::placement_rules::{ConfiguredRules, RulesGate, Service, meaning, no_clients};
 use crate::ring::driver::{ConnId, Event};
 use crate::snapshot_builder::SnapshotBuilder;
 use homing_wire::ring::{Command, MemberId, PlacementRule, Settings};
@@ -21,8 +21,12 @@ impl TierState {
         configured: &ConfiguredRules,
         standbys: &Standbys,
     ) -> Vec<PlacementRule> {
-        let standby = (configured.service != Service::Witness).then(|| self.standby_rule(standbys));
-        configured.rules.iter().cloned().chain(standby).collect()
+        let last = if configured.service == Service::Witness {
+            no_clients()
+        } else {
+            self.standby_rule(standbys)
+        };
+        configured.rules.iter().cloned().chain([last]).collect()
     }
 
     /// Keeps users for `seconds`, or for `director_user_expire` if that is longer.

@@ -18,8 +18,8 @@ fn listeners_are_found_wherever_the_master_puts_them() {
     for first in ["7", "8", "9", "12"] {
         let place = tempfile::tempdir().unwrap();
         let settings = place.path().join("homing.toml");
-        let text =
-            "director_mail_servers = \"10.2.0.1\"\nuser = \"nobody\"\nkick_service = \"none\"\n";
+        let text = "director_mail_servers = '10.2.0.1'\nuser = 'nobody'\nkick_service = 'none'\n\
+                    [[listener]]\ntype = 'health'\naddress = '127.0.0.1:9092'\n";
         fs::write(&settings, text).unwrap();
         let mut master = Command::new("python3")
             .args([
@@ -51,6 +51,17 @@ fn listeners_are_found_wherever_the_master_puts_them() {
             .unwrap();
         let answer = BufReader::new(admin).lines().nth(1).unwrap().unwrap();
         assert!(answer.starts_with("10.2.0.1\t"), "{first}: {answer}");
+        // The table is not opened, and makes no witness of the proxy.
+        assert!(begin.contains("health listener is not opened"), "{begin}");
+        let mut status = Command::new(PROGRAM);
+        status
+            .args(["status", "--check", "-a"])
+            .arg(place.path().join("director-admin"));
+        let (code, verdict, _) = homing_kit::standalone::homing::run(status);
+        assert!(
+            code == 1 && verdict.contains("no health check"),
+            "{verdict}"
+        );
         drop(master.stdin.take());
         assert!(master.wait().unwrap().success(), "{first}");
     }
