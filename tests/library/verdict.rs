@@ -353,6 +353,28 @@ fn an_upgrade_keeps_the_known_clients_and_services() {
 }
 
 #[test]
+fn an_upgrade_keeps_who_was_rejected_before_the_last_login() {
+    const KNOWN: &[u8] = include_bytes!("../golden/takeover/known-clients.section");
+    const REJECTED: &[u8] = include_bytes!("../golden/takeover/rejected-users.section");
+    let reject_after = |bytes: &[u8]| {
+        let mut restored = Default::default();
+        assert!(sections(bytes).all(|section| Outcomes::restore(&mut restored, section)));
+        let new = Outcomes::default();
+        new.resume(restored);
+        let attempt = Attempt {
+            user: 7,
+            ..login(0, backend(0))
+        };
+        new.record_rejected_login(attempt, HOME, at(100));
+        new
+    };
+    assert_eq!(reject_after(KNOWN).rejected_logins(at(100)).len(), 1);
+    let new = reject_after(&[KNOWN, REJECTED].concat());
+    assert!(new.rejected_logins(at(100)).is_empty());
+    assert_eq!(new.quiet_backends(at(100)), [(backend(0), 91_000)]);
+}
+
+#[test]
 fn aliases_that_differ_are_a_risk_once_a_rollout_would_be_over() {
     let verdict = |last_file: &str, age| {
         let mut tier = TierEvidence::default();
