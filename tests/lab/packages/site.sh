@@ -6,8 +6,10 @@ CLIENT=192.0.2.50
 SITE_PACKAGES="postfix haproxy prometheus nftables curl openssl ca-certificates"
 
 # What a fresh Debian 12 without Dovecot needs for that, as a layer above its root. Made once.
-make_site_layer() {
+make_site_layer() (
     layer=$cache/site-layer
+    exec 8> "$layer.lock"
+    flock 8
     [ "$(cat "$layer.complete" 2> /dev/null)" != "$SITE_PACKAGES" ] || return 0
     rm -rf --one-file-system "$layer" "$layer.work"
     mkdir "$layer" "$layer.work" "$scratch/layer"
@@ -33,7 +35,7 @@ make_site_layer() {
         exit 1
     }
     echo "$SITE_PACKAGES" > "$layer.complete"
-}
+)
 
 # add_host ROOT ADDRESS: boots one. Its first process is $another.
 add_host() {
