@@ -40,6 +40,7 @@
 //! | [`outcomes`] | which users were served or have failed in the last minute |
 //! | [`rejected_logins`] | the known clients that each backend has rejected lately |
 //! | [`listener_faults`] | connections that have failed before they named a user |
+//! | [`delayed_logins`] | the addresses at which many right passwords have waited |
 //! | [`availability`] | whether everybody can log in |
 //! | [`split`] | which proxies this one does not reach, and when that is logged |
 //! | [`stats`] | what serving cores count |
@@ -60,6 +61,7 @@ pub mod availability;
 pub mod backend_lookups;
 pub mod backends;
 pub mod bans;
+pub mod delayed_logins;
 pub mod expiry;
 pub mod failures;
 pub mod hash_ring;

@@ -1,14 +1,16 @@
 //! The parts of the mail proxy that its threads share with the rest of the process.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use arc_swap::ArcSwap;
 use homing_core::Mono;
 use homing_core::registry::LoginScope;
 use homing_core::snapshot::Snapshot;
 use homing_mail::Protocol;
 use homing_mail::routed::RoutedProtocol;
 use homing_settings::SharedConfig;
+use homing_wire::identity::BackendId;
 use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
 use homing_wire::traffic::NameSpellings;
 use homing_wire::upgrade_state::{Leave, RawSection, SectionWriter, Stage, Transfer};
@@ -56,11 +58,13 @@ pub struct MailProxy {
     /// Backends without a greeting that still complete commands.
     pub session_probes: SessionProbes,
     /// Logins in progress at each backend, and those that wait.
-    pub(crate) backend_turns: Arc<BackendTurns>,
+    pub backend_turns: Arc<BackendTurns>,
     /// The way to the thread that kicks users at backends.
     pub backend_kicks: Arc<BackendKicks>,
     /// The backends that the fence command has stopped.
     pub fenced_backends: FencedBackends,
+    /// The backends whose failover is under way. Logins wait for these, however long they have been absent.
+    pub failovers: ArcSwap<BTreeSet<BackendId>>,
 
     /// The results of logins.
     pub counts: Counts,
@@ -99,6 +103,7 @@ impl MailProxy {
             backend_turns,
             backend_kicks: Arc::default(),
             fenced_backends: FencedBackends::default(),
+            failovers: ArcSwap::default(),
             counts: Counts::default(),
             waiting_logins: Arc::default(),
             routed: Arc::default(),
@@ -199,6 +204,7 @@ impl Transfer for MailProxy {
             host_limits: _,
             unreachable: _,
             session_probes: _,
+            failovers: _,
             // Work in progress stays with this process.
             test_logins: _,
             backend_turns: _,

@@ -367,7 +367,8 @@ declare_settings! {
     mail_backend_max_logins: usize = "500", Live, range(0, 1_000_000);
 
     /// How long a login waits for a backend that refuses, resets or ignores connections, as during its restart. It
-    /// follows a failover or a move meanwhile. 0: it gets three more tries, a second apart.
+    /// follows a failover or a move meanwhile. Once the backend has refused for this long, new logins fail at once,
+    /// unless a failover is under way. 0: every login gets three more tries, a second apart.
     mail_backend_wait: Duration = "30 s", Live, range(0, 120);
 
     /// Whether the connection of a mail client is closed without a response if no backend can log it in now. For

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use crossbeam::utils::CachePadded;
 use homing_core::Mono;
+use homing_core::delayed_logins::DelayedLogins;
 use homing_core::listener_faults::ListenerFaults;
 use homing_core::outcomes::{Attempt, OutcomeLog, Rejections, SampleGate};
 use homing_core::pairs::PairRole;
@@ -41,6 +42,8 @@ pub struct Outcomes {
     pub rejections: Mutex<Rejections>,
     /// Connections that have failed by a missing PROXY header, TLS, or `allow`.
     pub listener_faults: Mutex<ListenerFaults>,
+    /// Right passwords that have waited for the limits of their address.
+    pub delayed_logins: Mutex<DelayedLogins>,
 }
 
 impl Default for Outcomes {
@@ -53,6 +56,7 @@ impl Default for Outcomes {
             clients: KnownClients::default(),
             rejections: Mutex::default(),
             listener_faults: Mutex::default(),
+            delayed_logins: Mutex::default(),
         }
     }
 }
@@ -316,6 +320,7 @@ impl Transfer for Outcomes {
             rejected_users,
             rejections: _,
             listener_faults: _,
+            delayed_logins: _,
             rejected_logins: _,
         } = self;
         let proven = proven.lock().stored();

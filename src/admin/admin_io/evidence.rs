@@ -53,6 +53,7 @@ pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
     let verdict = daemon.verdict.younger_than(CONTINUITY, clock::mono());
     let listener_faults = outcomes.listener_faults.lock().current(clock::mono());
     let of_listeners = listener_faults.into_iter().map(ProxyWarning::from);
+    let delayed_address = outcomes.delayed_logins.lock().worst(clock::mono());
     let evidence = ProxyEvidence {
         standing: standing(&facts, is_new),
         awaits_rules: facts.ring.rules.obstacle.is_some(),
@@ -75,6 +76,7 @@ pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
         closed_tags: closed_tags(&facts.tags),
         warnings: of_listeners
             .chain(objections.filter_map(ProxyWarning::of))
+            .chain(delayed_address.map(ProxyWarning::from))
             .collect(),
         watched,
     };

@@ -110,6 +110,7 @@ causes! {
     HeadersMissing: "proxy_headers_missing", "no PROXY header", "Some connections of a load balancer lack the header.";
     CertificateRejected: "certificate_rejected", "certificate rejected", "A client has rejected a proxy's certificate.";
     NotAllowed: "not_allowed", "not in allow", "The `allow` of a listener lacks a client, such as an MTA.";
+    AddressDelayed: "address_delayed", "address delayed", "Many right passwords wait for the limits of one address.";
     Note: "note", "note", "A state that the asked proxy knows of, such as a suspended user.";
     Transient: "transient", "note", "What the asked proxy sees just now, such as a failed login.";
     #[serde(other)]

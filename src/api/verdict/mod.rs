@@ -9,6 +9,7 @@
 //! | `outcomes`, `unproven`, `silence`, `lost_users` | the rules for real logins and deliveries |
 //! | `backends`, `tls_checks`, `proxies`, `certificates`, `aliases`, `clocks` | the rules that need no clients |
 //! | `listeners` | the rules for connections that name no user |
+//! | `delayed_addresses` | the note for an address at which many right passwords wait |
 //! | `objections` | what a proxy finds wrong with its own state |
 //! | `recovery` | why health leaves a backend as it is |
 //! | `symptom` | what a rule finds at one backend or proxy |
@@ -19,6 +20,7 @@ mod aliases;
 mod backends;
 mod certificates;
 mod clocks;
+mod delayed_addresses;
 mod document;
 mod evidence;
 mod judge;

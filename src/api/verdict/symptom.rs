@@ -8,7 +8,7 @@ pub(super) const PROXIES: &str = "homing proxy list";
 pub(super) const BACKENDS: &str = "homing backend list";
 pub(super) const HEALTH: &str = "homing backend health";
 pub(super) const CERTIFICATES: &str = "homing proxy certificates";
-const FAILURES: &str = "homing user failures";
+pub(super) const FAILURES: &str = "homing user failures";
 
 /// Where a fault is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

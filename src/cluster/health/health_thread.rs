@@ -45,6 +45,7 @@ use homing_settings::mail::serves_only_mail;
 use homing_settings::{Config, HealthCheck};
 use homing_user_table::UserTable;
 use homing_wire::health::MarkLine;
+use homing_wire::identity::BackendService;
 
 /// How often is decided.
 const TICK: u64 = Mono::SECOND / 4;
@@ -319,6 +320,7 @@ impl Worker {
         self.apply_checks(self.config.checks_after(&self.told_checks));
         if self.is_idle() {
             self.setup.handle.rows.store(Arc::default());
+            self.setup.mail.failovers.store(Arc::default());
             self.show_quorum();
         }
     }
@@ -382,6 +384,8 @@ impl Worker {
         let unfenced = self.health.unfenced_backends(now);
         self.unfenced_users
             .refresh(unfenced, &self.setup.user_table, now);
+        let failovers = self.health.failovers_under_way();
+        self.setup.mail.failovers.store(Arc::new(failovers));
         self.begin_probes();
         self.add_configured_backends();
         self.tend_links();
@@ -546,6 +550,10 @@ impl Worker {
         } else if is_refused && self.health.probes_host_only(probe) {
             self.passed(probe);
         } else {
+            if is_refused && let Some(service) = self.service_of(probe) {
+                let turns = &self.setup.mail.backend_turns;
+                turns.note_refusal(service, self.now);
+            }
             let failure = Failure {
                 why: without_errno(error),
                 kind: match error.kind() {
@@ -594,7 +602,15 @@ impl Worker {
         }
     }
 
+    fn service_of(&self, probe: Probe) -> Option<BackendService> {
+        let check = self.checks.get(probe.check)?;
+        Some(BackendService::new(probe.backend, check.port))
+    }
+
     fn passed(&mut self, probe: Probe) {
+        if let Some(service) = self.service_of(probe) {
+            self.setup.mail.backend_turns.note_pass(service);
+        }
         self.health.probed(probe, Ok(()), self.now, clock::real());
     }
 

@@ -43,7 +43,7 @@ impl Health {
     }
 
     /// Why no proxy can change anything, as far as this one knows.
-    fn tier_obstacle(&self) -> Option<Obstacle> {
+    pub(super) fn tier_obstacle(&self) -> Option<Obstacle> {
         self.obstacle
             .clone()
             .filter(|obstacle| !matches!(obstacle, Obstacle::Other(_)))

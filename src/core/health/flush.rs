@@ -70,7 +70,7 @@ impl Health {
             })
     }
 
-    fn may_work(&self, id: BackendId, view: &View) -> bool {
+    pub(super) fn may_work(&self, id: BackendId, view: &View) -> bool {
         match self.consensus(id, view, self.now) {
             Verdict::Good | Verdict::NotAccepting => true,
             Verdict::Failed => false,
@@ -79,7 +79,7 @@ impl Health {
     }
 
     /// Nothing that can last counts: not a failed fence command, the floor, or a tied vote.
-    fn is_about_to_go_down(
+    pub(super) fn is_about_to_go_down(
         &self,
         id: BackendId,
         backend: &Backend,

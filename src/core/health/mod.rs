@@ -23,6 +23,7 @@
 //! | `rejections` | checks whose password or certificate is rejected |
 //! | `probe_budget` | how many sessions the probes of such a backend may cost |
 //! | `flush` | when the users of a backend that is down leave it |
+//! | `under_way` | the failovers that logins wait for |
 //! | `standby` | when a standby lifts the floor |
 //! | `relapse` | backends that go up and down |
 //! | `recalled` | marks of the state on disk |
@@ -63,6 +64,7 @@ pub mod rows;
 mod shared_failures;
 mod standby;
 mod transitions;
+mod under_way;
 pub mod votes;
 pub mod weights;
 

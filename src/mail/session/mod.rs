@@ -200,6 +200,8 @@ pub struct Session {
     is_half_closed: bool,
     /// See [`Session::take_turned_away`].
     is_turned_away: bool,
+    /// See [`Session::set_backend_stopped`].
+    is_backend_stopped: bool,
     manner: BackendManner,
     /// What the backend has sent behind its OK. The client gets it with the answer.
     behind_welcome: Secret,
@@ -231,6 +233,7 @@ impl Session {
             is_abandoned: false,
             is_half_closed: false,
             is_turned_away: false,
+            is_backend_stopped: false,
             manner: BackendManner::default(),
             behind_welcome: Secret::default(),
             actions: VecDeque::new(),

@@ -27,7 +27,14 @@ const NO_GUESS: [&[u8]; 12] = [
 impl Session {
     /// The login waits for its turn, instead of [`Action::Place`](super::Action::Place) or the auth service's check, or
     /// of a connection that is not begun yet. A client that has closed its sending side does not wait for a penalty.
+    ///
+    /// A login that awaits its backend's greeting hangs up, so that it occupies no login process there meanwhile.
     pub fn hold(&mut self, is_penalty: bool, now: Duration) {
+        if matches!(self.stage, Stage::LoggingIn) && self.awaits_greeting() {
+            self.hang_up();
+            self.stage = Stage::Held(is_penalty);
+            self.leave(now);
+        }
         if matches!(
             self.stage,
             Stage::Placing | Stage::Checking | Stage::Connecting | Stage::Held(_)

@@ -79,10 +79,19 @@ impl Session {
         std::mem::take(&mut self.is_turned_away)
     }
 
+    /// Says whether the next backend has been absent for longer than a restart may take. A login that finds it absent
+    /// then fails at once, which frees a webmail's worker. One that already waits keeps its time.
+    pub fn set_backend_stopped(&mut self, is_stopped: bool) {
+        self.is_backend_stopped = is_stopped;
+    }
+
     /// Other logins have found the backend absent, so this one does not connect. It fails when its wait is over, unless
     /// [`Session::unpark`] comes first.
-    pub fn park(&mut self) {
-        if let (Stage::Connecting, Some(login)) = (&self.stage, &mut self.login) {
+    pub fn park(&mut self, now: Duration) {
+        if self.is_connecting() && self.is_wait_pointless() {
+            self.hang_up();
+            self.fail_without_wait(NOT_TRIED, BackendFailureKind::Connection, now);
+        } else if let (Stage::Connecting, Some(login)) = (&self.stage, &mut self.login) {
             login.begin_wait().is_parked = true;
         }
     }
@@ -120,6 +129,9 @@ impl Session {
         if self.leave(now) {
             return;
         }
+        if self.is_wait_pointless() {
+            return self.fail_without_wait(&why, kind, now);
+        }
         let limit = self.wait_limit();
         let Some(login) = &mut self.login else {
             return;
@@ -153,6 +165,18 @@ impl Session {
         };
         let seconds = now.saturating_sub(wait.since).as_secs();
         let why = format!("{} - waited {seconds} s (mail_backend_wait)", wait.why);
+        self.give_up(why, kind, Refusal::Temporary(None), now);
+    }
+
+    fn is_wait_pointless(&self) -> bool {
+        self.is_backend_stopped && self.wait().is_none()
+    }
+
+    fn fail_without_wait(&mut self, why: &str, kind: BackendFailureKind, now: Duration) {
+        let seconds = self.policy.backend_wait.as_secs();
+        let why = format!(
+            "{why} - not waiting: it has been down for over {seconds} s (mail_backend_wait)"
+        );
         self.give_up(why, kind, Refusal::Temporary(None), now);
     }
 
@@ -250,11 +274,11 @@ mod tests {
     #[test]
     fn a_parked_login_fails_in_time_or_gets_a_whole_try() {
         let mut session = connecting(Protocol::Imap);
-        session.park();
+        session.park(at(1));
         assert_eq!(answered_at(session, |_, _| {}), 61);
 
         let mut session = connecting(Protocol::Imap);
-        session.park();
+        session.park(at(1));
         session.unpark(at(60));
         session.connected();
         session.tick(at(89));
@@ -262,6 +286,21 @@ mod tests {
         session.from_backend(WELCOME, at(89));
         session.claimed(Claim::Granted, at(89));
         assert!(said(&mut session).starts_with("a OK"));
+    }
+
+    #[test]
+    fn at_a_stopped_backend_new_logins_fail_at_once_and_waiting_ones_keep_their_time() {
+        let park: fn(&mut Session, Duration) = Session::park;
+        for meet_absence in [refuse, park] {
+            let mut new = connecting(Protocol::Imap);
+            new.set_backend_stopped(true);
+            assert_eq!(answered_at(new, meet_absence), 1);
+
+            let mut waiting = connecting(Protocol::Imap);
+            meet_absence(&mut waiting, at(1));
+            waiting.set_backend_stopped(true);
+            assert!(answered_at(waiting, meet_absence) >= 60);
+        }
     }
 
     #[test]

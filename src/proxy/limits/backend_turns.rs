@@ -12,6 +12,7 @@ use homing_core::Mono;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::Waker;
+use super::absence::Absence;
 use super::outage::Outage;
 use crate::shared_map::SharedMap;
 use homing_wire::identity::{BackendId, BackendService};
@@ -29,6 +30,8 @@ struct Queue {
     waiting: BTreeMap<Rank, Waker>,
     last: u64,
     outage: Outage,
+    /// Outlives the `outage`, which is forgotten between the logins of a quiet site.
+    absence: Option<Absence>,
 }
 
 type Rank = (u64, u64);
@@ -45,6 +48,7 @@ impl Queue {
         if self.is_forgotten(now) {
             self.outage = Outage::default();
         }
+        self.absence.take_if(|absence| !absence.is_current(now));
         if self.waiting.is_empty() && self.has_room(limit) {
             self.running += 1;
             return None;
@@ -142,7 +146,7 @@ impl DerefMut for LockedQueue<'_> {
 
 impl Drop for LockedQueue<'_> {
     fn drop(&mut self) {
-        let has_say = !self.waiting.is_empty() || !self.outage.is_over();
+        let has_say = !self.waiting.is_empty() || !self.outage.is_over() || self.absence.is_some();
         let flag = if has_say { QUEUED } else { 0 };
         self.running
             .store(self.queue.running | flag, Ordering::Release);
@@ -151,7 +155,7 @@ impl Drop for LockedQueue<'_> {
 
 /// The queues of all backends. Each port has its own, so that one which hangs holds up no other.
 #[derive(Default)]
-pub(crate) struct BackendTurns {
+pub struct BackendTurns {
     /// The limit on logins under way at one port. 0: there is none.
     limit: AtomicUsize,
     ports: SharedMap<BackendService, Port>,
@@ -166,7 +170,7 @@ impl BackendTurns {
         }
     }
 
-    pub fn limit(&self) -> usize {
+    pub(crate) fn limit(&self) -> usize {
         self.limit.load(Ordering::SeqCst)
     }
 
@@ -180,6 +184,20 @@ impl BackendTurns {
             }
         }
         all
+    }
+
+    /// A health check's connection was refused.
+    pub fn note_refusal(&self, backend: BackendService, now: Mono) {
+        let port = self.port(backend, now);
+        let mut queue = port.lock();
+        queue.absence = Some(Absence::after(queue.absence, now));
+    }
+
+    /// A health check has passed.
+    pub fn note_pass(&self, backend: BackendService) {
+        if let Some(port) = self.ports.get(backend) {
+            port.lock().absence = None;
+        }
     }
 
     fn port(&self, backend: BackendService, now: Mono) -> Arc<Port> {
@@ -219,6 +237,7 @@ pub(crate) struct BackendTurn {
     /// The login's rank in the queue. `None`: it is known to have its turn.
     rank: Option<Rank>,
     contact: Option<Contact>,
+    absence: Option<Absence>,
 }
 
 impl BackendTurn {
@@ -233,20 +252,26 @@ impl BackendTurn {
     ) -> BackendTurn {
         let (port, limit) = (turns.port(backend, now), turns.limit());
         let one_more = |running| (limit == 0 || running < limit).then_some(running + 1);
-        let rank = match port.try_count(one_more) {
-            true => None,
-            false => {
-                let mut queue = port.lock();
-                // Read under the lock, or a reload's last look at this queue could miss this login.
-                queue.enter(turns.limit(), since, now, waker)
-            }
+        let (rank, absence) = if port.try_count(one_more) {
+            (None, None)
+        } else {
+            let mut queue = port.lock();
+            // Read under the lock, or a reload's last look at this queue could miss this login.
+            let rank = queue.enter(turns.limit(), since, now, waker);
+            (rank, queue.absence)
         };
         BackendTurn {
             turns: Arc::clone(turns),
             port,
             rank,
             contact: None,
+            absence,
         }
+    }
+
+    /// The backend's absence when this login arrived.
+    pub fn absence(&self) -> Option<Absence> {
+        self.absence
     }
 
     /// The current state of the turn. The queue has no timer: these calls of waiting logins let the first of them
@@ -282,8 +307,14 @@ impl Drop for BackendTurn {
         if self.rank.and_then(|it| queue.waiting.remove(&it)).is_none() {
             queue.running -= 1;
             match self.contact {
-                Some(Contact::Greeted) => queue.outage.served(queue.running),
-                Some(Contact::Absent(now)) => queue.outage.failed(now),
+                Some(Contact::Greeted) => {
+                    queue.outage.served(queue.running);
+                    queue.absence = None;
+                }
+                Some(Contact::Absent(now)) => {
+                    queue.outage.failed(now);
+                    queue.absence = Some(Absence::after(queue.absence, now));
+                }
                 None => {}
             }
             queue.admit(self.turns.limit());
@@ -348,6 +379,31 @@ mod tests {
         assert!(!is_waiting(&mut turn));
         drop(turn);
         assert_eq!(port.running.load(Ordering::Relaxed), 0);
+    }
+
+    #[test]
+    fn an_absence_lasts_until_a_greeting_a_passed_check_or_a_long_gap() {
+        let turns = Arc::new(BackendTurns::default());
+        let backend = BackendService::from(([10, 0, 0, 1], 143));
+        let at = |second| Mono(second * Mono::SECOND);
+        let take = |second| BackendTurn::take(&turns, backend, 0, at(second), || Box::new(|| {}));
+        let length = |second| Some(take(second).absence()?.length().as_secs());
+        turns.note_refusal(backend, at(0));
+        take(10).note(Contact::Absent(at(10)));
+        turns.note_refusal(backend, at(21));
+        assert_eq!([length(30), length(40)], [Some(21), None]);
+
+        turns.note_refusal(backend, at(50));
+        turns.note_refusal(backend, at(70));
+        assert_eq!(length(70), Some(0));
+        take(71).note(Contact::Greeted);
+        assert_eq!(length(71), None);
+
+        turns.note_refusal(backend, at(72));
+        turns.note_pass(backend);
+        assert_eq!(length(72), None);
+        let port = turns.port(backend, at(72));
+        assert_eq!(port.running.load(Ordering::Relaxed), 0, "no lock is needed");
     }
 
     #[test]

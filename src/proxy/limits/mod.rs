@@ -6,9 +6,11 @@
 //! | `budget` | one thread's memory for buffers |
 //! | `backend_turns` | how many logins are in progress at one backend |
 //! | `outage` | how logins probe a backend that restarts, and return to it |
+//! | `absence` | for how long a backend has taken no connections |
 //! | `banned` | the ring's bans |
 //! | `backend_slots` | how many deliveries a backend gets |
 
+pub(crate) mod absence;
 pub(crate) mod backend_slots;
 pub(crate) mod backend_turns;
 pub mod banned;

@@ -55,12 +55,15 @@ impl Login {
             };
         }
         let admission = self.queue.ask(place, self.client.token(), context);
-        if admission != BackendAdmission::Parked {
+        let is_parked = admission == BackendAdmission::Parked;
+        let is_stopped = self.is_stopped(place, is_parked, context);
+        self.session.set_backend_stopped(is_stopped);
+        if !is_parked {
             self.session.unpark(context.time());
         }
         match admission {
             BackendAdmission::Parked => {
-                self.session.park();
+                self.session.park(context.time());
                 self.password.step_aside();
             }
             BackendAdmission::AtOnce => self.dial(place, context),
@@ -86,6 +89,35 @@ impl Login {
         };
         let since = context.link.proxy.unreachable.since(place.address);
         since.is_some_and(|since| context.now.since(since) >= patience)
+    }
+
+    /// Whether the backend has been absent for longer than a restart may take, and no failover is under way.
+    ///
+    /// A login that is not parked connects first. So the answer matters only if that fails too.
+    fn is_stopped(
+        &self,
+        place: Destination,
+        is_parked: bool,
+        context: &SessionContext<'_>,
+    ) -> bool {
+        let Some(absence) = self.queue.absence() else {
+            return false;
+        };
+        let length = if is_parked {
+            absence.length()
+        } else {
+            absence.length_at(context.now)
+        };
+        let failovers = &context.link.proxy.failovers;
+        self.waits_for_restarts()
+            && length >= self.client.service.policy.backend_wait
+            && !failovers.load().contains(&place.address.id())
+    }
+
+    /// Whether `mail_backend_wait` applies. A listener's own backends stand in for each other instead.
+    fn waits_for_restarts(&self) -> bool {
+        let service = &self.client.service;
+        !service.policy.backend_wait.is_zero() && !service.has_spare_backends()
     }
 
     fn dial(&mut self, place: Destination, context: &mut SessionContext<'_>) {
@@ -172,6 +204,13 @@ impl Login {
         match input.plain {
             Ok(plain) if plain.is_empty() => {}
             Ok(plain) => {
+                let client = self.client.token();
+                if !self
+                    .password
+                    .may_read_backend(&mut self.session, client, context)
+                {
+                    return;
+                }
                 self.session.from_backend(&plain, context.time());
                 if self.session.take_turned_away() {
                     self.note_absence(context);
@@ -225,10 +264,8 @@ impl Login {
     /// Lets the other logins of the backend wait too. Not where they have another backend to try, or where the backend
     /// has had a PROXY header: it may reject only this client's address.
     fn note_absence(&mut self, context: &SessionContext<'_>) {
-        let service = &self.client.service;
         let may_concern_client = !self.session.is_connecting() && self.session.speaks_as_client();
-        let waits = !service.policy.backend_wait.is_zero() && !service.has_spare_backends();
-        if waits && !may_concern_client {
+        if self.waits_for_restarts() && !may_concern_client {
             self.queue.note(Contact::Absent(context.now));
         }
         self.password.step_aside();

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use homing_mail::session::{Destination, Session};
 
+use crate::limits::absence::Absence;
 use crate::limits::backend_turns::{BackendTurn, Contact, TurnState};
 use crate::messages::ThreadCommand;
 use crate::thread::context::SessionContext;
@@ -69,6 +70,11 @@ impl BackendQueue {
     /// The backend for whose turn `session` waits.
     pub fn waits_for(&self, session: &Session) -> Option<Destination> {
         self.waits_for.filter(|_| session.is_connecting())
+    }
+
+    /// The backend's absence when the login asked for its present turn.
+    pub fn absence(&self) -> Option<Absence> {
+        self.turn.as_ref()?.absence()
     }
 
     /// Tells the other logins of the backend what this one has met there.

@@ -106,6 +106,9 @@ impl Login {
             self.session.refuse_home(failure, now);
         }
         self.session.tick(now);
+        if self.backend.is_some() {
+            self.password.give_way_if_ungreeted(&self.session, now);
+        }
         if self.session.is_challenged() && self.password.is_in_the_way(now) {
             self.session.dismiss(now);
         }
@@ -262,6 +265,7 @@ impl Login {
         pipelined: Secret,
         context: &mut SessionContext<'_>,
     ) -> Option<Box<AcceptedLogin>> {
+        self.record_wait_at_address(context);
         self.password.accepted(context.time());
         let hash = self.user_hash(context.placement);
         context

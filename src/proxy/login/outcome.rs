@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use homing_core::Mono;
 use homing_core::availability::LONG_WAIT;
+use homing_core::delayed_logins::LEAST_WAIT;
 use homing_core::failures::{Failure, Reason};
 use homing_core::listener_faults::{Ends, ListenerFault};
 use homing_core::outcomes::Attempt;
 use homing_mail::log::BackendFailureKind;
+use homing_mail::penalty::network;
 use homing_settings::Haproxy;
 use homing_wire::outcomes::{Fault, UserOutcome, sample_hash};
 
@@ -52,6 +54,18 @@ impl Login {
             .then(|| Mono(0) + self.session.began());
         let faults = &context.placement.user_table().outcomes.listener_faults;
         faults.lock().record_login(ends, header, context.now);
+    }
+
+    /// Records a right password that has waited for long behind other logins of its address.
+    pub(super) fn record_wait_at_address(&self, context: &SessionContext<'_>) {
+        let waited = self.password.held_for();
+        if waited >= LEAST_WAIT {
+            let address = network(self.client_ip());
+            let logins = &context.placement.user_table().outcomes.delayed_logins;
+            logins
+                .lock()
+                .record(address, self.attempt().user, waited, context.now);
+        }
     }
 
     /// Records that the client has rejected this proxy's certificate.

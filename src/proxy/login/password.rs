@@ -27,6 +27,24 @@ pub(super) enum Resumed {
     Dialogue,
 }
 
+/// A login that has waited this long for its backend's greeting gives up its turn, at its next tick. Healthy backends
+/// greet sooner, so their logins ask for the turn only once.
+const GREETING_PATIENCE: Duration = Duration::from_millis(500);
+
+/// What a late greeting has done to a login's turn.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum LateGreeting {
+    #[default]
+    None,
+    /// The login has given up its turn, and must send nothing before it has another one.
+    GaveWay,
+    /// The login has got another turn at this time. The delay of a wrong password counts from here.
+    Resumed(Duration),
+    /// The greeting has come while others had the turn, and the connection was closed. The login keeps its next turn,
+    /// or all logins at a backend that always greets late would take it from each other for ever.
+    Missed,
+}
+
 /// Where a login stands with the penalties and with the auth service.
 #[derive(Default)]
 pub(super) struct PasswordState {
@@ -39,6 +57,7 @@ pub(super) struct PasswordState {
     held_request: Option<Request>,
     /// The open question to the auth service.
     ticket: Option<Ticket>,
+    greeting: LateGreeting,
 }
 
 impl PasswordState {
@@ -73,6 +92,7 @@ impl PasswordState {
         if self.attempt != session.attempts() {
             self.attempt = session.attempts();
             self.turn = None;
+            self.greeting = LateGreeting::None;
         }
         let turn = self.turn.get_or_insert_with(|| {
             let address = session.origin().client.ip();
@@ -88,6 +108,38 @@ impl PasswordState {
             session.hold(is_penalty, context.time());
         }
         answer == TurnAnswer::Granted
+    }
+
+    /// Lets other logins of the address go first if the backend's greeting is late. The backend has no password yet.
+    pub fn give_way_if_ungreeted(&mut self, session: &Session, now: Duration) {
+        let is_late = |asked| now >= asked + GREETING_PATIENCE;
+        if self.greeting != LateGreeting::Missed
+            && session.awaits_greeting()
+            && session.asked().is_some_and(is_late)
+        {
+            self.greeting = LateGreeting::GaveWay;
+            self.step_aside();
+        }
+    }
+
+    /// Whether the dialogue may read what its backend has sent, and so send the password. If not, `session` has left
+    /// the backend and is held, as by [`PasswordState::has_turn`].
+    pub fn may_read_backend(
+        &mut self,
+        session: &mut Session,
+        client: Token,
+        context: &SessionContext<'_>,
+    ) -> bool {
+        if self.greeting != LateGreeting::GaveWay {
+            return true;
+        }
+        let has_turn = self.has_turn(session, client, context);
+        self.greeting = if has_turn {
+            LateGreeting::Resumed(context.time())
+        } else {
+            LateGreeting::Missed
+        };
+        has_turn
     }
 
     /// What has waited for the turn. `None`: nothing has, or the turn has not come.
@@ -207,15 +259,27 @@ impl PasswordState {
 
     /// Counts a wrong password that was sent at `asked`. Returns how long its refusal is delayed.
     pub fn refused(&mut self, asked: Duration, now: Duration) -> Duration {
-        self.turn
-            .as_mut()
-            .map_or(Penalties::least(), |turn| turn.refused(asked, now))
+        // Else the wait for a late greeting would count as a part of the penalty.
+        let sent = match self.greeting {
+            LateGreeting::Resumed(resumed) => resumed.max(asked),
+            _ => asked,
+        };
+        let turn = self.turn.as_mut();
+        let delay = turn.map_or(Penalties::least(), |turn| turn.refused(sent, now));
+        sent.saturating_sub(asked) + delay
     }
 
     /// Whether the session's present login repeats a password that was refused before.
     pub fn is_repetition(&self, session: &Session) -> bool {
         self.attempt == session.attempts()
             && self.turn.as_ref().is_some_and(PasswordTurn::is_repetition)
+    }
+
+    /// As [`PasswordTurn::held_for`].
+    pub fn held_for(&self) -> Duration {
+        self.turn
+            .as_ref()
+            .map_or(Duration::ZERO, PasswordTurn::held_for)
     }
 
     /// The password was right.

@@ -1,7 +1,8 @@
-//! Debian's Roundcube before Homing itself. All of its users come from one address.
+//! Debian's Roundcube before Homing itself. All of its users come from one address, unless it names them.
 
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
+use std::os::unix::fs::symlink;
 
 use serde_json::{Value, json};
 
@@ -9,15 +10,18 @@ use crate::interop::rig::cases::ALL_23;
 use crate::interop::rig::mail_only as lone;
 use homing_kit::e2e::process::Proc;
 use homing_kit::e2e::{
-    BACKENDS, Client, DirectorTierSpec, PATIENCE, Relay, Site, User, backend_address,
-    backend_ports, start_backends, wait_until,
+    BACKENDS, Client, DirectorTierSpec, LoginMode, PATIENCE, Relay, Site, User, Version,
+    backend_address, backend_ports, start_backends, start_dovecot, wait_until,
 };
+use homing_kit::manual::block;
+use homing_kit::tier::IMAP_BACKEND_PORT;
 
 /// Where `tests/setup.sh` unpacks the webmail software.
 pub const ROOT: &str = "/var/cache/homing/webmail";
 const LOGINS: usize = 10;
 
-/// PHP's own web server with Roundcube, which reads mail at `imap` and sends it at `smtp`.
+/// PHP's own web server with Roundcube, which reads mail at `imap` and sends it at `smtp`. It has the plugin of the
+/// production example.
 pub fn start_roundcube(
     site: &Site,
     address: SocketAddr,
@@ -27,8 +31,19 @@ pub fn start_roundcube(
     let here = site.path().join("roundcube");
     fs::create_dir(&here).expect("a directory");
     let directory = here.display().to_string();
+    let pages = format!("{ROOT}/usr/share/roundcube");
+    let plugins = here.join("plugins");
+    fs::create_dir_all(plugins.join("client_address")).expect("a directory");
+    let plugin = block("docs/start/production.md", "php", "preauth_ident");
+    fs::write(plugins.join("client_address/client_address.php"), plugin).expect("a file");
+    for name in ["filesystem_attachments", "jqueryui"] {
+        symlink(format!("{pages}/plugins/{name}"), plugins.join(name)).expect("a link");
+    }
+    let of_manual = block("docs/start/production.md", "php", "imap_host");
     let settings = format!(
         "<?php
+$config = ['plugins' => []];
+{of_manual}
 $config = [
   'db_dsnw' => 'sqlite:///{directory}/users.sqlite?mode=0600',
   'imap_host' => 'tls://{imap}',
@@ -38,14 +53,15 @@ $config = [
   'des_key' => 'twenty-four-bytes-or-so!',
   'log_dir' => '{}',
   'temp_dir' => '{directory}',
-];
+] + $config;
 ",
         site.path().display()
     );
     fs::write(here.join("config.inc.php"), settings).expect("its settings");
-    let pages = format!("{ROOT}/usr/share/roundcube");
     let first = here.join("first.php");
-    let place = format!("<?php define('INSTALL_PATH', '{pages}/');\n");
+    let place = format!(
+        "<?php define('INSTALL_PATH', '{pages}/'); define('RCUBE_PLUGINS_DIR', '{directory}/plugins/');\n"
+    );
     fs::write(&first, place).expect("a file");
     let words = [
         &format!("RCUBE_CONFIG_PATH={directory}"),
@@ -115,4 +131,35 @@ fn a_webmail_reads_mail_through_the_proxy() {
         let subjects = seen["subjects"].as_array().expect("subjects");
         assert!(subjects.contains(&json!(expected)), "{seen}");
     }
+}
+
+#[test]
+fn the_manuals_plugin_names_the_browser_to_the_backend() {
+    let site = Site::new();
+    let relay = Relay::start(site.address(9));
+    let backend = start_dovecot(
+        &site,
+        0,
+        Version::V24,
+        LoginMode::OnePerProcess,
+        str::to_owned,
+    );
+    let imap = SocketAddr::from((site.address(31), 1143));
+    let settings = format!(
+        "backends = \"{}\"\nimap_backend_port = {IMAP_BACKEND_PORT}\nlogin_trusted_networks = \"127.0.0.1\"\n\
+         [[listener]]\ntype = \"imap\"\naddress = \"{imap}\"\n",
+        backend_address(&site, 0),
+    );
+    let _homing = lone::start(&site, &settings);
+    let address = SocketAddr::from((site.address(61), 8000));
+    let _roundcube = start_roundcube(&site, address, imap, relay.address);
+    let browser = site.address(77);
+    let seen = Client::new().ask(&json!({
+        "do": "webmail.visit", "address": format!("http://{address}"), "source": browser,
+        "user": "ann", "password": site.password,
+    }));
+    assert_eq!(seen["ok"], true, "{seen}");
+    wait_until("the backend logs the browser's address", PATIENCE, || {
+        backend.log_text().contains(&format!("rip={browser},"))
+    });
 }

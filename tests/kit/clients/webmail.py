@@ -1,6 +1,7 @@
 """Roundcube, as a browser without JavaScript sees it."""
 
 import html
+import http.client
 import http.cookiejar
 import json
 import re
@@ -11,14 +12,25 @@ TIMEOUT = 90
 SESSIONS = {}
 
 
+class FromAddress(urllib.request.HTTPHandler):
+    """Connects from a given address, or from any if that is empty."""
+
+    def __init__(self, source):
+        super().__init__()
+        self.source = source
+
+    def http_open(self, req):
+        return self.do_open(http.client.HTTPConnection, req, source_address=(self.source, 0))
+
+
 class Browser:
     """One window: it keeps the cookies."""
 
-    def __init__(self, address):
+    def __init__(self, address, source):
         self.address = address
         cookies = urllib.request.HTTPCookieProcessor(http.cookiejar.CookieJar())
         # Whatever the environment says of proxies.
-        self.opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), cookies)
+        self.opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), cookies, FromAddress(source))
 
     def get(self, form=None, headers=None, **query):
         """Fetches a page; with a form it is sent."""
@@ -30,7 +42,7 @@ class Browser:
 
 def log_in(order):
     """Returns the browser, and the token for its requests."""
-    browser = Browser(order["address"])
+    browser = Browser(order["address"], order.get("source", ""))
     token = re.search(r'name="_token" value="([^"]+)"', browser.get(_task="login")).group(1)
     form = {"_task": "login", "_action": "login", "_token": token, "_user": order["user"], "_pass": order["password"]}
     page = browser.get(form, _task="login")

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use crate::process::limits::login_storms::address;
 use crate::process::limits::silent_clients::connect_from;
-use crate::process::rig::stage::{Stage, lone, open_to_all};
+use crate::process::rig::stage::{Stage, lone, open_to_all, order};
 use homing_kit::imap_backend::OFFER;
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::{SOON, clock, wait_until};
@@ -228,4 +228,59 @@ fn one_address_cannot_fill_the_login_processes_of_a_backend() {
     for mut client in clients.into_iter().flatten() {
         assert!(client.line().starts_with("a OK"));
     }
+}
+
+#[test]
+fn logins_without_a_greeting_give_up_their_places_and_take_them_again_for_the_password() {
+    let stage = Stage::with_offers(&[OFFER], lone);
+    let backend = &stage.backends[0];
+    // The proxy has learnt the backend's capabilities by now.
+    stage.home("ann");
+    let frozen = backend.hold_greetings();
+    let mut guesser = send(stage.imap, 0, "office", "guess");
+    let log_in = |number| send(stage.imap, 0, &format!("office{number}"), "secret");
+    let clients: Vec<Client> = (0..70).map(log_in).collect();
+    wait_until("all have connected", || backend.ungreeted() > clients.len());
+
+    let held = backend.hold_logins();
+    let thawed = clock::now();
+    drop(frozen);
+    wait_until("all that may have come", || {
+        backend.ungreeted() == 0 && backend.count_read("office") >= 50
+    });
+    assert_eq!(backend.count_read("office"), 50);
+    drop(held);
+    assert!(guesser.line().starts_with("a NO [AUTHENTICATIONFAILED]"));
+    assert!(thawed.elapsed() >= least_time_for(2));
+    for mut client in clients {
+        assert!(client.line().starts_with("a OK"));
+    }
+    assert_eq!(backend.count_read("office"), 71);
+}
+
+#[test]
+fn the_status_notes_an_address_at_which_many_right_passwords_wait() {
+    let stage = Stage::with_offers(&[OFFER], lone);
+    let log_in = |from, number| send(stage.imap, from, &format!("user{number}"), "secret");
+    let _first_typo = send(stage.imap, 0, "ann", "secert");
+    stage.homing.wait_said("Login failed");
+    let _second_typo = send(stage.imap, 0, "ben", "secert");
+    let delayed = Vec::from_iter((0..5).map(|number| log_in(0, number)));
+    let elsewhere = Vec::from_iter((0..9).map(|number| log_in(1, number)));
+    for mut client in delayed.into_iter().chain(elsewhere) {
+        assert!(client.line().starts_with("a OK"));
+    }
+    let (status, said) = order(&stage.homing.site, &["status"]);
+    assert_eq!(status, 0, "{said}");
+    assert!(
+        said.contains("right passwords of 5 users have waited"),
+        "{said}"
+    );
+    assert!(
+        said.contains(&format!("logins from {} in", address(0))),
+        "{said}"
+    );
+    let verdict = stage.http("/api/v1/verdict");
+    let verdict: serde_json::Value = serde_json::from_str(&verdict).unwrap();
+    assert_eq!(verdict["answer"], "yes", "{verdict}");
 }

@@ -156,3 +156,51 @@ fn logins_fail_temporarily_when_the_wait_is_over() {
     stage.homing.wait_said("s (mail_backend_wait)");
     wait_until("none is left", || queued(&stage) == 0.0);
 }
+
+const NOT_WAITING: &str = "not waiting: it has been down for over 1 s (mail_backend_wait)";
+
+fn check(keys: &str) -> String {
+    format!("[[health_check]]\nprotocol = \"imap\"\nport = 10143\ninterval = \"1 s\"\n{keys}")
+}
+
+#[test]
+fn a_login_does_not_wait_for_a_backend_that_has_refused_its_checks_for_long() {
+    let mut stage = stage(&[12], |site| {
+        site.set("mail_backend_wait", "\"1 s\"").append(&check(""))
+    });
+    stage.homing.wait_said("fails check");
+    let answer = begin(&stage, "ann", "secret").line();
+    assert!(answer.starts_with("a NO [UNAVAILABLE]"), "{answer}");
+    let line = stage.homing.wait_log("proxy(ann,");
+    assert!(line.contains(NOT_WAITING), "{line}");
+
+    let address = SocketAddr::from((stage.network.address(12), BACKEND_PORT));
+    let _returned = Backend::start(address, OFFER, 7);
+    let answer = begin(&stage, "ann", "secret").line();
+    assert!(answer.ends_with("Logged in at 7"), "{answer}");
+}
+
+#[test]
+fn logins_wait_for_a_stopped_backend_only_while_its_failover_is_under_way() {
+    // The check does not come to its verdict within the test.
+    let stage = stage(&[11, 12], |site| {
+        site.set("mail_backend_wait", "\"1 s\"")
+            .append(&check("fall = 60\n"))
+    });
+    let is_refused = |user: &String| begin(&stage, user, "secret").line().starts_with("a NO");
+    let mut users = (0..50).map(|number| format!("user{number}"));
+    let user = users
+        .find(is_refused)
+        .expect("a user of the stopped backend");
+    assert!(is_refused(&user));
+    wait_until("both logins have waited", || {
+        stage.homing.log().matches(" - waited ").count() == 2
+    });
+
+    let stopped = stage.network.address(12).to_string();
+    give(&stage.homing, &["backend", "health", "hold", &stopped]);
+    wait_until("a login fails at once", || {
+        assert!(is_refused(&user));
+        stage.homing.log().contains(NOT_WAITING)
+    });
+}

@@ -26,6 +26,7 @@ mod partly;
 mod settings;
 mod standby;
 mod together;
+mod under_way;
 
 /// How often everybody looks.
 const TICK: u64 = Mono::SECOND / 4;

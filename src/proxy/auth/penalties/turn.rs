@@ -89,6 +89,10 @@ pub(crate) struct PasswordTurn {
     delay: Option<Duration>,
     /// The wrong password was a repetition when it was counted.
     was_repetition: bool,
+    /// Since when the login waits behind other logins of its address.
+    held_since: Option<Duration>,
+    /// The sum of such waits that have ended with a turn.
+    held_for: Duration,
 }
 
 impl SharedPenalties {
@@ -136,6 +140,8 @@ impl SharedPenalties {
             asked_ring: None,
             delay: None,
             was_repetition: false,
+            held_since: None,
+            held_for: Duration::ZERO,
         };
         if let Proof::Message(Some(message)) = &credentials.proof {
             turn.read_name(credentials.mechanism, message, names, Duration::ZERO);
@@ -168,6 +174,11 @@ impl PasswordTurn {
             return TurnAnswer::Granted;
         }
         let answer = self.ask_at_address(now, waker);
+        if answer != TurnAnswer::Granted {
+            self.held_since.get_or_insert(now);
+        } else if let Some(since) = self.held_since.take() {
+            self.held_for += now.saturating_sub(since);
+        }
         if answer == (TurnAnswer::Waits { is_penalty: true })
             && matches!(self.place, Some((Lane::Address, _)))
         {
@@ -287,6 +298,11 @@ impl PasswordTurn {
         positions
             .iter()
             .any(|it| matches!(it, Some(Position::Waiting(_))))
+    }
+
+    /// How long the login has waited behind other logins of its address. A wait for its account does not count.
+    pub fn held_for(&self) -> Duration {
+        self.held_for
     }
 
     /// The client must answer a challenge. Others have their turn meanwhile, and the answer needs a new one.
@@ -416,6 +432,7 @@ impl PasswordTurn {
     }
 
     fn leave_address(&mut self) {
+        self.held_since = None;
         if let Some((lane, position)) = self.place.take() {
             let key = (self.attempt.network, lane);
             self.lock().change(key, |queue| queue.leave(position));
