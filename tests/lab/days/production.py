@@ -38,8 +38,8 @@ class Site:
         self.balancer = Host("10.4.0.2", init_pids["10.4.0.2"])
         self.admin = self.proxies[0]
         self.journal = Journal()
-        tls = ssl.create_default_context(cafile=self.admin.path("/tmp/ca.pem"))
-        self.users = [User(number, tls, self.journal) for number in range(12)]
+        self.tls = ssl.create_default_context(cafile=self.admin.path("/tmp/ca.pem"))
+        self.users = [User(number, self.tls, self.journal) for number in range(12)]
         self.sender = Sender(self.users, storage)
         self._next_proxy = itertools.cycle(self.proxies)
         self._unknown_in_a_row = 0

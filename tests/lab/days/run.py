@@ -7,13 +7,15 @@ import sys
 import time
 from pathlib import Path
 
+import webmail
 from clients import IMAP_ERRORS
-from events import EVENTS
+from events import EVENTS as SITE_EVENTS
 from hosts import Failure, expect
 from judge import Event, Seen
 from production import Site
 
 LOGS = Path(__file__).resolve().parents[3] / "target/ordinary-days"
+EVENTS = [*webmail.ORDINARY, *SITE_EVENTS, *webmail.OUTAGES]
 FAILURES = (Failure, subprocess.SubprocessError, *IMAP_ERRORS)
 
 
