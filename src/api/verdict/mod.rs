@@ -10,6 +10,7 @@
 //! | `backends`, `tls_checks`, `proxies`, `certificates`, `aliases`, `clocks` | the rules that need no clients |
 //! | `unchecked` | the rule for backends that nothing checks behind Dovecot's login processes |
 //! | `listeners` | the rules for connections that name no user |
+//! | `delayed_addresses` | the note for an address at which many right passwords wait |
 //! | `objections` | what a proxy finds wrong with its own state |
 //! | `recovery` | why health leaves a backend as it is |
 //! | `symptom` | what a rule finds at one backend or proxy |
@@ -20,6 +21,7 @@ mod aliases;
 mod backends;
 mod certificates;
 mod clocks;
+mod delayed_addresses;
 mod document;
 mod evidence;
 mod judge;
