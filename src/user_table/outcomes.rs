@@ -238,7 +238,7 @@ impl Outcomes {
     }
 
     /// Forgets all failed logins and deliveries at a backend.
-    fn forget_failures(&self, backend: BackendId) {
+    pub fn forget_failures(&self, backend: BackendId) {
         self.shard(Some(backend)).lock().forget_failures(backend);
         self.rejected_logins.lock().forget(backend);
     }

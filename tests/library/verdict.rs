@@ -650,6 +650,7 @@ fn only_a_check_that_has_begun_to_fail_since_a_return_pages_at_once() {
         for (up_for, exception, answer) in [
             (5, None, Answer::AtRisk),
             (40, None, Answer::Partly),
+            (1, Some(RecoveryException::HeldUp), Answer::AtRisk),
             (5, Some(RecoveryException::HeldUp), Answer::Partly),
         ] {
             let mut stage = situation(name).stage();

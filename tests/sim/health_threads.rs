@@ -255,7 +255,7 @@ impl HealthThread {
                     };
                     self.fence_command = Some((backend, end));
                 }
-                Step::Fenced { .. } => {}
+                Step::Fenced { .. } | Step::Recovered(_) => {}
                 Step::KillFence => {
                     self.fence_command = None;
                     self.health.fence_ended(Err("killed".to_owned()), now.mono);

@@ -106,6 +106,9 @@ pub struct BackendEvidence {
     pub failing_users: BTreeSet<u32>,
 }
 
+/// `homing backend enable` holds the backend up before it leaves it to health. That is over within this many seconds.
+const ENABLE_TIME: u64 = 3;
+
 impl BackendEvidence {
     /// A backend in use that passes its checks.
     pub fn healthy(id: BackendId, users: u64) -> BackendEvidence {
@@ -124,11 +127,13 @@ impl BackendEvidence {
     /// Whether a check that has failed for `seconds` may only be late in seeing that the backend has returned.
     pub(super) fn is_old_failure(&self, seconds: u64) -> bool {
         // The other exceptions put a backend into service although it has failed.
-        let may_be_good = matches!(
-            self.exception,
-            None | Some(RecoveryException::SplitVote | RecoveryException::AlertOnly)
-        );
-        may_be_good && self.up_for.is_some_and(|up_for| up_for < seconds)
+        let may_be_good = |up_for| match self.exception {
+            None | Some(RecoveryException::SplitVote | RecoveryException::AlertOnly) => true,
+            Some(RecoveryException::HeldUp) => up_for < ENABLE_TIME,
+            Some(_) => false,
+        };
+        self.up_for
+            .is_some_and(|up_for| up_for < seconds && may_be_good(up_for))
     }
 }
 

@@ -26,6 +26,7 @@ impl Worker {
             Step::Fenced { backend, began } => {
                 self.setup.mail.fenced_backends.record(backend, began)
             }
+            Step::Recovered(backend) => self.setup.user_table.outcomes.forget_failures(backend),
             Step::KillFence => self.kill_fence_command(),
         }
     }

@@ -199,6 +199,8 @@ pub enum Step {
         /// The backend's processes and connections that are older than this have ended. It may be on again.
         began: Mono,
     },
+    /// The last check that was down at this backend passes again. Users' failures there are those of a past outage.
+    Recovered(BackendId),
     /// Kill the fence command. [`Health::fence_ended`] must still follow.
     KillFence,
 }
@@ -381,6 +383,7 @@ impl Health {
         let is_excused =
             self.watches.contains_key(&probe) && self.note_rejection(probe, &result, now, wall);
         let result = if is_excused { Ok(()) } else { result };
+        let was_down = self.has_check_down(probe.backend);
         let Some(watch) = self.watches.get_mut(&probe) else {
             return;
         };
@@ -395,6 +398,9 @@ impl Health {
             return;
         }
         if watch.state != State::Down {
+            if was_down && !self.has_check_down(probe.backend) {
+                self.steps.push(Step::Recovered(probe.backend));
+            }
             return self.log_pass(probe);
         }
         let why = watch.error.as_deref().unwrap_or_default();
@@ -406,6 +412,12 @@ impl Health {
             text.push_str(" (failover = false: the backend stays in service)");
         }
         self.steps.push(Step::Say(Level::Warning, text));
+    }
+
+    /// Checks that only report count too.
+    fn has_check_down(&self, backend: BackendId) -> bool {
+        let mut watches = self.watches.range(Probe::all_of(backend));
+        watches.any(|(_, watch)| watch.state == State::Down)
     }
 
     fn log_pass(&mut self, probe: Probe) {

@@ -104,6 +104,8 @@ def distrusted_certificate(site: Site, backend: Backend) -> None:
         for name in ("/root/new.pem", "/root/new.key"):
             host.write(name, site.admin.path(name).read_text())
     site.at_all_proxies(block("docs/guides/backend-tls.md", "bash", "new.pem >> "))
+    # A login that has begun before the reload keeps the old CA file. No operator is at the backend within its second.
+    site.wait_until_served()
     try:
         backend.run(block("docs/guides/backend-tls.md", "bash", "doveadm reload"))
         outlast_check(site, backend, "storage")

@@ -78,6 +78,8 @@ struct Node {
     /// How the probes of a backend fail, where that matters.
     kinds: BTreeMap<BackendId, FailureKind>,
     logins: BTreeMap<BackendId, UserLogins>,
+    /// The backend of each [`Step::Recovered`].
+    recovered: Vec<BackendId>,
     /// This many of a hundred of its probes of a backend fail.
     partly: BTreeMap<BackendId, u64>,
     /// Backends that do not greet its first check.
@@ -140,6 +142,7 @@ impl World {
             blind: BTreeSet::new(),
             kinds: BTreeMap::new(),
             logins: BTreeMap::new(),
+            recovered: Vec::new(),
             partly: BTreeMap::new(),
             ungreeted: BTreeSet::new(),
             sessions: BTreeSet::new(),
@@ -267,6 +270,7 @@ impl World {
                     self.commands.start(at, backend, until, now);
                 }
                 Step::Fenced { began, .. } => self.commands.successes.push(began),
+                Step::Recovered(backend) => self.nodes[at].recovered.push(backend),
                 Step::Withdraw(_) => {}
                 Step::KillFence if self.nodes[at].ignores_kills => {}
                 Step::KillFence => {

@@ -237,3 +237,17 @@ fn the_command_is_told_of_a_relapse_and_all_proxies_of_its_success() {
     assert!(world.commands.successes.is_empty());
     assert_eq!(world.decision(0, 1), "down by health");
 }
+
+#[test]
+fn a_backend_that_has_stayed_in_service_recovers_with_its_last_check() {
+    let mut policy = fencing();
+    policy.checks.push(policy.checks[0].clone());
+    let mut world = World::new(3, 4, &policy);
+    world.run(5);
+    (1..=4).for_each(|backend| world.fail(backend));
+    world.assert_untouched_for(20);
+    world.nodes[0].no_login = true;
+    (1..=4).for_each(|backend| world.mend(backend));
+    world.run(SOON);
+    assert_eq!([0, 1].map(|at| world.nodes[at].recovered.len()), [0, 4]);
+}
