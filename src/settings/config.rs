@@ -80,8 +80,8 @@ declare_settings! {
     director_username_hash: String = "%Lu", Restart,
         placement_rule(RuleScope::Placing, hash_meaning);
 
-    /// User names are cut before this character for the choice of a backend. Leave it empty in a ring with Dovecot
-    /// directors of 2.3.19 and older, which ignore it.
+    /// User names are cut before this character for the choice of a backend. Must be the same on all proxies.
+    /// Dovecot's directors of 2.3.19 and older call it master_user_separator.
     /// Drain all proxies to change it: see docs/operate/upgrades.md.
     auth_master_user_separator: Option<u8> = "" by resolve, Restart,
         placement_rule(RuleScope::Placing, |config| meaning::of_separator(config.auth_master_user_separator));

@@ -213,7 +213,7 @@ fn changes(notes: &str) -> String {
     text
 }
 
-/// As docs/migrate/dovecot-director.md has it for a Homing under systemd.
+/// As docs/migrate/dovecot-director.md has it.
 #[test]
 fn users_stay_where_they_are_with_the_printed_settings_and_changes() {
     let users = ["ann", "ben", "cat"].map(User::proxied);

@@ -2,7 +2,7 @@
 
 use super::conf::{Conf, Section};
 use super::listeners::parse_mode;
-use super::{Import, NoteKind, director, password_check, write};
+use super::{Import, NoteKind, director, names, password_check, write};
 use crate::key;
 use crate::schema::table::Spec;
 
@@ -15,16 +15,29 @@ const SOCKETS: [(&str, &Spec); 2] = [
 const BY_BACKENDS: &str = "passdb static accepts every password (nopassword), so the user's backend checks it, as before. \
                            Homing does not ask Dovecot's auth, and each backend must be able to serve every user";
 
-/// Keeps Dovecot's auth, unless all `readings` of the configuration show that it has checked nothing.
-pub(super) fn import<'c>(import: &mut Import<'_>, readings: impl IntoIterator<Item = &'c Conf>) {
-    let Some(reason) = readings.into_iter().find_map(password_check::find) else {
+const BY_AUTH: &str = "so Homing asks Dovecot's auth (mail_auth). Dovecot must keep running, and its passdb must return \
+                       proxy=y for each user";
+
+/// Keeps Dovecot's auth, unless all `readings` of the configuration show that it has checked nothing, and has changed
+/// no name beyond lower case.
+pub(super) fn import(import: &mut Import<'_>, readings: &[&Conf]) {
+    let check = readings.iter().copied().find_map(password_check::find);
+    let renaming = readings.iter().find_map(|conf| names::find(&conf.root));
+    if check.is_none() && renaming.is_none() {
         return import.note(NoteKind::Notice, BY_BACKENDS);
-    };
-    let text = format!(
-        "{reason}, so Homing asks Dovecot's auth (mail_auth). Dovecot must keep running, and its passdb must return \
-         proxy=y for each user. Without mail_auth only the backends check passwords, and one with nopassword accepts any"
-    );
-    import.note(NoteKind::Notice, text);
+    }
+    if let Some(reason) = check {
+        let text = format!(
+            "{reason}, {BY_AUTH}. Without mail_auth only the backends check passwords, and one with nopassword accepts any"
+        );
+        import.note(NoteKind::Notice, text);
+    }
+    if let Some(names::Renaming { name, at }) = renaming {
+        let text = format!(
+            "{at}: {name} changes user names, {BY_AUTH}. Without mail_auth a user can be on two backends at once"
+        );
+        import.note(NoteKind::Notice, text);
+    }
     import.carry(key::mail_auth, "dovecot");
     // A director has brought both along.
     if !import.has(key::user) {

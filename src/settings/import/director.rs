@@ -1,10 +1,11 @@
 //! The settings of Dovecot's director, and of its service.
 
-use super::conf::Section;
+use super::conf::{Section, Set};
+use super::listeners::Found;
 use super::{Import, ImportError, NoteKind, write};
-use crate::key;
 use crate::loading::resolve::check_username_hash;
 use crate::table::{self, TABLE};
+use crate::{ListenerKind, key};
 
 /// Carries over what the director is told by its settings. `name` and `version`: those of the configuration.
 pub(super) fn import(
@@ -16,7 +17,7 @@ pub(super) fn import(
     username_hash(import.root)?;
     for spec in TABLE.iter() {
         if spec.name == key::auth_master_user_separator.name {
-            separator(import);
+            separator(import, version)?;
         } else if spec.name == key::client_limit.name {
             client_limit(import);
         } else if spec.name == key::user.name {
@@ -109,35 +110,77 @@ fn flush(import: &mut Import<'_>, key: &str, value: String) -> String {
     outside
 }
 
-fn separator(import: &mut Import<'_>) {
-    let get = |key: &str| import.root.nonempty(key);
-    let (old, new) = (
-        get("master_user_separator"),
-        get("auth_master_user_separator"),
-    );
-    let Some(set) = old.or(new) else { return };
-    let (value, at) = (set.value.clone(), set.at.clone());
-    let text = match old.is_some() {
-        true => format!(
-            "{at}: master_user_separator is called auth_master_user_separator here, as from Dovecot \
-             2.3.20 on"
-        ),
-        false => format!(
-            "{at}: auth_master_user_separator: directors of Dovecot 2.3.19 and older do not cut \
-             user names at it, from 2.3.20 on they do, as here. Take the line out while such a \
-             director is in the ring"
-        ),
+/// Carries the separator over at every host, since proxies whose separators differ do not serve side by side.
+fn separator(import: &mut Import<'_>, version: Option<&str>) -> Result<(), ImportError> {
+    let root = import.root;
+    let old = root.nonempty("master_user_separator");
+    let new = root.nonempty("auth_master_user_separator");
+    let Some(Set { value, at, .. }) = old.or(new) else {
+        return Ok(());
     };
-    import.note(NoteKind::Notice, text);
+    if old.is_some() {
+        let text = format!(
+            "{at}: master_user_separator is called auth_master_user_separator here, as from Dovecot 2.3.20 on"
+        );
+        import.note(NoteKind::Notice, text);
+    } else if version.is_none_or(ignores_separator) {
+        if let (Some(version), Some(fields)) = (version, destuser_with(root, value)) {
+            return Err(ImportError::UncutDestuser {
+                at: fields.at.clone(),
+                version: version.to_owned(),
+            });
+        }
+        let text = format!(
+            "{at}: auth_master_user_separator: keep it at all hosts. Directors of Dovecot 2.3.19 and older ignore it. \
+             That matters only if the passdb returns a destuser with this character: then first give all of them \
+             master_user_separator with the same value"
+        );
+        import.note(NoteKind::Notice, text);
+    }
     if value.is_ascii() {
         import
             .settings
-            .push((key::auth_master_user_separator.name, write::string(&value)));
+            .push((key::auth_master_user_separator.name, write::string(value)));
     } else {
         import.note(
             NoteKind::Dropped,
             format!("{at}: the separator '{value}' is not ASCII"),
         );
+    }
+    Ok(())
+}
+
+/// Whether the director of this Dovecot reads only `master_user_separator`.
+fn ignores_separator(version: &str) -> bool {
+    let numbers = version
+        .split('.')
+        .map_while(|part| part.parse::<u32>().ok());
+    numbers.lt([2, 3, 20])
+}
+
+/// The setting of a passdb that puts `separator` into the name for the backend, as `destuser=%u*proxy` does.
+fn destuser_with<'c>(root: &'c Section, separator: &str) -> Option<&'c Set> {
+    let is_such_a_field = |field: &str| {
+        let name = field.strip_prefix("destuser=");
+        name.is_some_and(|name| name.contains(separator))
+    };
+    let passdbs = root.of_kind("passdb");
+    let mut settings = passdbs.flat_map(|passdb| passdb.settings.values());
+    settings.find(|set| set.value.split_whitespace().any(is_such_a_field))
+}
+
+/// Listeners for mail clients bring health checks with them. A proxy without a ring would act on these at once, against
+/// a poolmon at its admin socket. In a ring nothing acts without a health listener, which no import writes.
+pub(super) fn leave_failovers_to_poolmon(import: &mut Import<'_>, listeners: &[Found]) {
+    let directors = import.root.peek("director_servers").unwrap_or_default();
+    let is_alone = directors.split_whitespace().count() <= 1;
+    let is_admin = |listener: &Found| listener.kind == ListenerKind::Admin;
+    if is_alone && listeners.iter().any(is_admin) {
+        let text = "health_act = false: health checks only report, since poolmon may run here. When it is stopped, or \
+                    if you have none, delete that line for automatic failovers";
+        import.note(NoteKind::Notice, text);
+        let off = (key::health_act.name, "false".to_owned());
+        import.settings.push(off);
     }
 }
 

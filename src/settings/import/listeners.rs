@@ -69,6 +69,7 @@ pub(super) fn import(import: &mut Import<'_>) -> Vec<Found> {
         let unix = Transport::Unix;
         on_path(import, &section, unix, &mut names, &mut off, &mut found);
     }
+    found.extend(userdb_of_the_include(import, service, &found));
     let mut rings = 0;
     for section in service.of_kind("inet_listener") {
         let known = found.len();
@@ -88,6 +89,33 @@ pub(super) fn import(import: &mut Import<'_>) -> Vec<Found> {
         "switch the old director off, or two directors run",
     );
     found
+}
+
+/// The socket at which `dist/dovecot/dovecot-2.4.conf` has LMTP and doveadm ask, with the rights of their present one.
+/// `None`: no process of Dovecot asks this director, or the socket is among those `found`.
+fn userdb_of_the_include(import: &Import<'_>, service: &Section, found: &[Found]) -> Option<Found> {
+    let path = format!("{}/login/director/userdb", import.base_dir);
+    let path_line = write::key("path", &path);
+    let is_asked = |known: &Found| {
+        known.kind == ListenerKind::Userdb || known.was.starts_with("unix_listener login/")
+    };
+    let is_there = |known: &Found| known.keys.starts_with(&path_line);
+    if !found.iter().any(is_asked) || found.iter().any(is_there) {
+        return None;
+    }
+    let present = service.of_kind("unix_listener").find_map(|section| {
+        let kind = ListenerKind::in_service(&section.name, Transport::Unix, false);
+        let mode = section
+            .peek("mode")
+            .map_or(Some(DEFAULT_MODE), parse_mode)?;
+        let exists = kind == ListenerKind::Userdb && (1..=0o777).contains(&mode);
+        exists.then(|| socket_keys(section, &path, mode))
+    });
+    Some(Found {
+        kind: ListenerKind::Userdb,
+        was: "not in Dovecot 2.3: LMTP and doveadm of 2.4 ask here, by dovecot-2.4.conf".to_owned(),
+        keys: present.unwrap_or_else(|| write::path_keys(&path, DEFAULT_MODE)),
+    })
 }
 
 /// The listeners that need more than Dovecot's master hands over: a list of networks.
@@ -275,7 +303,7 @@ fn on_tcp(
         }
         let mut keys = write::key("address", &address);
         if kind == ListenerKind::Admin {
-            keys += "allow = [\"127.0.0.0/8\", \"::1\"]\n";
+            keys += &format!("allow = {}\n", write::list(&this_machine(ip)));
             let text = format!(
                 "{was}: administrators over TCP need a list of networks; it is this machine only \
                  until you change it"
@@ -284,6 +312,16 @@ fn on_tcp(
         }
         let was = was.clone();
         found.push(Found { kind, was, keys });
+    }
+}
+
+/// The networks from which programs of this machine reach a listener at `ip`. Their source is that address itself.
+pub(super) fn this_machine(ip: IpAddr) -> String {
+    let loopback = "127.0.0.0/8 ::1";
+    if ip.is_unspecified() || ip.is_loopback() {
+        loopback.to_owned()
+    } else {
+        format!("{loopback} {ip}")
     }
 }
 

@@ -4,14 +4,14 @@ use ipnet::IpNet;
 
 use super::conf::Set;
 use super::listeners::{DisabledService, Found};
-use super::{Import, NoteKind, certificates, write};
+use super::{Import, NoteKind, certificates, webmail, write};
 use crate::kinds::Kind;
 use crate::listening::listener::DEFAULT_MODE;
 use crate::schema::table;
 use crate::{Config, ListenerKind, key};
 
 /// A setting here, and what it is in Dovecot.
-const SAME: [(&str, &[&str]); 12] = [
+const SAME: [(&str, &[&str]); 11] = [
     ("hostname", &["hostname"]),
     (
         "auth_master_user_separator",
@@ -21,7 +21,6 @@ const SAME: [(&str, &[&str]); 12] = [
     ("ssl_client_ca_dir", &["ssl_client_ca_dir"]),
     ("login_source_ips", &["login_source_ips"]),
     ("login_trusted_networks", &["login_trusted_networks"]),
-    ("login_plain_networks", &["login_trusted_networks"]),
     ("haproxy_trusted_networks", &["haproxy_trusted_networks"]),
     ("haproxy_timeout", &["haproxy_timeout"]),
     (
@@ -30,6 +29,12 @@ const SAME: [(&str, &[&str]); 12] = [
     ),
     ("auth_username_translation", &["auth_username_translation"]),
     ("recipient_delimiter", &["recipient_delimiter"]),
+];
+
+/// The setting and value that allow passwords without TLS, in Dovecot 2.3 and in 2.4.
+pub(super) const ALLOWING_CLEARTEXT: [(&str, &str); 2] = [
+    ("disable_plaintext_auth", "no"),
+    ("auth_allow_cleartext", "yes"),
 ];
 
 /// What is worth a word where it has a certain value.
@@ -54,19 +59,15 @@ const NOTICES: [(&str, &[&str], &str); 6] = [
     ("ssl_verify_client_cert", &["yes"], CLIENT_CERTIFICATES),
 ];
 const CLIENT_CERTIFICATES: &str = "Homing asks clients for no certificate until you set ssl_server_ca_file, and client_certificate at the listeners";
-const CLEARTEXT: &str = "Homing rejects passwords without TLS, except from this machine. Clients without TLS cannot \
-                         log in any more";
+const CLEARTEXT: &str = "Homing rejects passwords without TLS, except from this machine and login_plain_networks. \
+                         Add a webmail without TLS there. Other clients without TLS cannot log in any more";
 
 /// What has no counterpart, and why.
-const LEFT: [(&str, &str); 7] = [
+const LEFT: [(&str, &str); 6] = [
     (
         "auth_mechanisms",
         "Homing offers PLAIN and LOGIN, and of XOAUTH2, OAUTHBEARER and SCRAM what all backends offer. With mail_auth = \
          \"dovecot\" it offers what auth lists",
-    ),
-    (
-        "auth_username_format",
-        "which names are one mailbox is said by director_username_hash and username_alias_file",
     ),
     ("ssl_key_password", "Homing needs keys without passphrase"),
     (
@@ -95,6 +96,7 @@ pub(super) fn import(import: &mut Import<'_>) {
             setting(import, ours, &set);
         }
     }
+    webmail::import(import);
     for (key, values, text) in NOTICES {
         let set = import.root.find(key);
         if let Some(set) = set.filter(|set| values.contains(&set.value.as_str())) {
@@ -184,20 +186,15 @@ fn setting(import: &mut Import<'_>, name: &str, set: &Set) {
         return;
     }
     import.carry(spec, &value);
-    let text = match name {
-        "ssl_client_ca_file" | "ssl_client_ca_dir" => format!("{name}: {VERIFIED}"),
-        "login_plain_networks" => TRUSTED.to_owned(),
-        _ => return,
-    };
-    import.note(NoteKind::Notice, format!("{}: {text}", set.at));
+    if ["ssl_client_ca_file", "ssl_client_ca_dir"].contains(&name) {
+        import.note(NoteKind::Notice, format!("{}: {name}: {VERIFIED}", set.at));
+    }
 }
 
 /// What `ssl_client_ca_dir` is in Debian's files.
 const DEBIANS: &str = "/etc/ssl/certs";
 const VERIFIED: &str = "a backend without TLS and a valid certificate then gets no password. Dovecot verifies a backend only if \
                         the passdb returns ssl or starttls";
-const TRUSTED: &str = "login_trusted_networks gives two rights in Dovecot. login_plain_networks has one of them: passwords \
-                       without TLS. Take it out if all who come from there use TLS";
 
 /// A list with blanks between its items. Networks lose the bits behind their prefix, which Dovecot ignores.
 pub(super) fn networks(text: &str) -> String {

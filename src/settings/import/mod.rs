@@ -7,6 +7,8 @@
 //! | `director`, `listeners` | Dovecot's director, and the listeners of its service |
 //! | `login`, `ports` | Dovecot's login processes, and their ports |
 //! | `password_check`, `auth` | whether its auth may check logins, and how Homing then asks it |
+//! | `names` | whether its auth changes user names |
+//! | `webmail` | which networks need no TLS, and get no penalty |
 //! | `routed` | its services lmtp, doveadm and quota-status |
 //! | `certificates` | which certificates they show |
 //! | `namespaces` | warns of shared and public folders |
@@ -21,11 +23,13 @@ mod files;
 mod line;
 mod listeners;
 mod login;
+mod names;
 mod namespaces;
 mod password_check;
 mod ports;
 mod routed;
 mod unread;
+mod webmail;
 mod write;
 
 use std::fmt;
@@ -143,6 +147,18 @@ pub enum ImportError {
         value: String,
         /// What is wrong with the setting.
         what: homing_core::user_hash::TemplateError,
+    },
+    /// Dovecot's directors hash a name whole that Homing would cut.
+    #[error(
+        "{at}: the passdb's destuser has the character of auth_master_user_separator. Homing cuts names there and the \
+         director of Dovecot {version} does not, so users would be placed differently here. First give all Dovecot \
+         directors master_user_separator with the same value, and restart them together"
+    )]
+    UncutDestuser {
+        /// `file:line`.
+        at: String,
+        /// Dovecot's version.
+        version: String,
     },
     /// Neither a setting nor a listener of a director.
     #[error(
@@ -365,12 +381,7 @@ fn translate<'c>(
         director::import(&mut import, name, conf.version.as_deref())?;
     }
     let mut listeners = match way {
-        Way::Alone => {
-            let text = "with --dovecot-service Dovecot's master starts Homing, all sockets stay where they are, and \
-                        little changes in Dovecot's configuration";
-            import.note(NoteKind::Notice, text);
-            listeners::import(&mut import)
-        }
+        Way::Alone => listeners::import(&mut import),
         Way::DovecotService => {
             import.note(NoteKind::Change, SERVICE);
             listeners::with_networks(&mut import)
@@ -379,9 +390,14 @@ fn translate<'c>(
         Way::Proxy => vec![login::without_proxy(&mut import)],
     };
     if way == Way::Proxy {
+        if has_proxy {
+            director::leave_failovers_to_poolmon(&mut import, &listeners);
+        }
         login::import(&mut import);
         listeners.extend(ports::import(&mut import));
         listeners.extend(routed::import(&mut import));
+    } else {
+        names::warn_of_lmtp_format(&mut import);
     }
     Ok((import, listeners))
 }
@@ -405,7 +421,8 @@ fn import(name: &str, conf: &Conf, way: Way, source: Source<'_>) -> Result<Impor
     }
     // In the other ways Dovecot's login processes go on, with their settings and their auth.
     if way == Way::Proxy {
-        auth::import(&mut import, source.files().into_iter().chain([conf]));
+        let readings: Vec<_> = source.files().into_iter().chain([conf]).collect();
+        auth::import(&mut import, &readings);
         import.notes.extend(unread_notes(name, conf, source));
     }
     namespaces::warn(&mut import);

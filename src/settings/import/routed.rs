@@ -3,7 +3,9 @@
 use homing_mail::routed::RoutedProtocol;
 
 use super::conf::Section;
-use super::listeners::{DisabledService, Found, addresses, parse_mode, place, socket_keys};
+use super::listeners::{
+    DisabledService, Found, addresses, parse_mode, place, socket_keys, this_machine,
+};
 use super::{Import, NoteKind, login, ports, write};
 use crate::ListenerKind;
 use crate::listening::listener::DEFAULT_MODE;
@@ -100,7 +102,7 @@ fn on_tcp(
     }
     let trusted = import.root.find("login_trusted_networks");
     let trusted = trusted.map(|set| login::networks(&set.value));
-    let allow = write::list(&format!("127.0.0.0/8 ::1 {}", trusted.unwrap_or_default()));
+    let trusted = trusted.unwrap_or_default();
     let is_yes = |key: &str| section.get(key) == Some("yes");
     if is_yes("haproxy") {
         let text = format!(
@@ -111,7 +113,8 @@ fn on_tcp(
     }
     let mut found = Vec::new();
     for item in addresses(import.root, section) {
-        if let Some((_, address)) = place(import, &was, item, port) {
+        if let Some((ip, address)) = place(import, &was, item, port) {
+            let allow = write::list(&format!("{} {trusted}", this_machine(ip)));
             let ssl = is_yes("ssl").then_some(true);
             let keys = write::mail_keys(Some(&address), false, ssl);
             found.push(Found {

@@ -3,7 +3,7 @@
 //! The notes have no values: they are printed, and a value may be a password.
 
 use super::conf::Section;
-use super::{Note, NoteKind};
+use super::{Note, NoteKind, names};
 use crate::key;
 use crate::schema::table;
 
@@ -49,7 +49,7 @@ fn is_of_auth(path: &[&Section]) -> bool {
 fn reason(name: &str, path: &[&Section]) -> &'static str {
     let is_filtered = !path.is_empty() && path.iter().all(|section| section.is_filter());
     let exists_here = table::find(name).is_some();
-    if is_of_auth(path) {
+    if is_of_auth(path) || name == names::FORMAT {
         "only Dovecot's auth applies it"
     } else if name == key::mail_max_userip_connections.name {
         "Dovecot applies it at backends only, for each protocol. Homing's setting of this name counts all protocols at \

@@ -372,8 +372,101 @@ fn sockets_outside_of_login_stay_where_they_are() {
     let listeners = load(&imported.toml).listeners;
     let places: Vec<_> = listeners.iter().map(|l| l.place.clone()).collect();
     let place = |name: &str| ListenAddress::Unix(format!("/run/dovecot/{name}").into());
-    assert_eq!(places, [place("director-userdb"), place("director-admin")]);
+    assert_eq!(
+        places[..2],
+        [place("director-userdb"), place("director-admin")]
+    );
     assert!(!changes(&imported).contains("auth_socket_path"));
+}
+
+#[test]
+fn lmtp_of_dovecot_24_finds_its_socket_with_the_rights_of_the_old_one() {
+    let include = std::fs::read_to_string("dist/dovecot/dovecot-2.4.conf").unwrap();
+    let (_, rest) = include.split_once("auth_socket_path = ").unwrap();
+    let path = Path::new("/run/dovecot").join(rest.lines().next().unwrap());
+    let place = ListenAddress::Unix(path);
+    let with = |listener: &str, lines: &str| {
+        let text =
+            format!("{ONE}service director {{\nunix_listener {listener} {{\n{lines}\n}}\n}}\n");
+        let mut listeners = load(&import_text("t", &text).unwrap().toml).listeners;
+        listeners.retain(|listener| listener.place == place);
+        assert_eq!(listeners.len(), 1, "{text}");
+        assert_eq!(listeners[0].kind, ListenerKind::Userdb);
+        (listeners[0].mode, listeners[0].group.clone())
+    };
+    let of_mail = (0o660, Some("mail".to_owned()));
+    let rights = "mode = 0660\ngroup = mail";
+    assert_eq!(with("director-userdb", rights), of_mail);
+    assert_eq!(with("login/director-userdb", rights), of_mail);
+    // Everybody's right to log in is no right to look users up.
+    assert_eq!(with("login/director", "mode = 0666"), (0o600, None));
+}
+
+fn notice_with(imported: &Imported, part: &str) -> Option<String> {
+    let notes = imported.notes.iter();
+    let mut notices = notes.filter(|note| note.kind == NoteKind::Notice);
+    let found = notices.find(|note| note.text.contains(part));
+    found.map(|note| note.text.clone())
+}
+
+#[test]
+fn a_format_that_the_include_would_take_from_lmtp_is_named() {
+    let lmtp = |format: &str| format!("protocol lmtp {{\nauth_username_format = {format}\n}}\n");
+    let global = |format: &str| format!("auth_username_format = {format}\n");
+    for (text, start) in [
+        (global("%Ln"), Some("t:2: auth_username_format = %Ln:")),
+        (lmtp("%n"), Some("t:3: auth_username_format = %n:")),
+        (global("%Lu"), None),
+        (global("%Ln") + &lmtp("%Lu"), None),
+        (String::new(), None),
+    ] {
+        let imported = import_text("t", &format!("{ONE}{text}")).unwrap();
+        let notice = notice_with(&imported, "protocol lmtp behind that include");
+        let is_right = notice.map(|notice| start.is_some_and(|start| notice.starts_with(start)));
+        assert_eq!(is_right, start.map(|_| true), "{text}");
+    }
+}
+
+#[test]
+fn every_host_keeps_the_separator_unless_it_would_move_users() {
+    let with = |version: &str, setting: &str, field: &str| {
+        let text = format!(
+            "# {version} (9b53102964): dovecot.conf\n{ONE}{setting} = *\n\
+             passdb {{\ndriver = static\nargs = proxy=y {field}\n}}\n"
+        );
+        import_text("t", &text)
+    };
+    let (new, old) = ("auth_master_user_separator", "master_user_separator");
+    let destuser = "destuser=%u*proxy";
+    for (version, setting, field) in [
+        ("2.3.19.1", new, "master=proxy"),
+        ("2.3.19.1", old, destuser),
+        ("2.3.20", new, destuser),
+    ] {
+        let imported = with(version, setting, field).unwrap();
+        assert_eq!(value(&imported, new), "\"*\"", "{version} {setting}");
+    }
+    let imported = with("2.3.19.1", new, "").unwrap();
+    assert!(notice_with(&imported, "keep it at all hosts").is_some());
+    for version in ["2.3.4.1", "2.3.19.1"] {
+        let error = with(version, new, destuser).unwrap_err();
+        assert!(matches!(error, ImportError::UncutDestuser { .. }));
+        assert!(error.to_string().starts_with("t:6: "), "{error}");
+    }
+}
+
+#[test]
+fn this_machine_may_use_an_admin_listener_at_its_own_address() {
+    let text = format!(
+        "{ONE}listen = 10.1.0.2\nservice director {{\ninet_listener x-admin {{\nport = 9091\n}}\n}}\n"
+    );
+    let listeners = load(&import_text("t", &text).unwrap().toml).listeners;
+    let allow = &listeners.last().unwrap().allow;
+    let allows = |ip: &str| {
+        let ip: IpAddr = ip.parse().unwrap();
+        allow.iter().any(|network| network.contains(&ip))
+    };
+    assert_eq!(["10.1.0.2", "10.1.0.3"].map(allows), [true, false]);
 }
 
 #[test]

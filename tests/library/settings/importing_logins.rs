@@ -279,6 +279,71 @@ fn a_director_and_its_login_processes_are_imported_together() {
 }
 
 #[test]
+fn no_import_begins_failovers_beside_poolmon() {
+    let fails_over = |text: &str| {
+        let settings = load(
+            &import_text(&format!("protocols = imap\n{text}"))
+                .unwrap()
+                .toml,
+        )
+        .settings;
+        let mut listeners = settings.listeners.iter();
+        let has_votes = listeners.any(|listener| listener.kind == ListenerKind::Health);
+        settings.health_act && (has_votes || !text.contains("director_servers"))
+    };
+    let alone = "director_mail_servers = 10.2.0.1\n";
+    assert!(!fails_over(alone));
+    let ring = "director_servers = 10.1.0.2 10.1.0.3\nservice director {\ninet_listener {\nport = 9090\n}\n}\n";
+    assert!(!fails_over(&format!("{alone}{ring}")));
+    // No poolmon works without a director, or without its admin socket.
+    assert!(fails_over(""));
+    let replaced = "service director {\nunix_listener director-admin {\nmode = 0\n}\n}\n";
+    let unix = "service director {\nunix_listener director-userdb {\n}\n}\n";
+    assert!(fails_over(&format!("{alone}{replaced}{unix}")));
+}
+
+const NO_PENALTY: &str = "service anvil {\nunix_listener anvil-auth-penalty {\nmode = 0\n}\n}\n";
+
+#[test]
+fn only_trusted_networks_stay_without_a_penalty() {
+    let with = |trusted: &str, more: &str| {
+        let text = format!("protocols = imap\nlogin_trusted_networks = {trusted}\n{more}");
+        let imported = import_text(&text).unwrap();
+        let networks = load(&imported.toml).settings.mail_unlimited_networks;
+        let networks: Vec<_> = networks.iter().map(ToString::to_string).collect();
+        (networks.join(" "), imported)
+    };
+    let (networks, imported) = with("10.6.0.2, 10.7.0.1/24 0.0.0.0/0", NO_PENALTY);
+    assert_eq!(networks, "10.6.0.2/32 10.7.0.0/24");
+    for network in ["10.6.0.2", "10.7.0.0/24"] {
+        let warning = format!("network {network}. Anyone who comes from there can guess");
+        has(&imported, NoteKind::Notice, &warning);
+    }
+    has(&imported, NoteKind::Dropped, "0.0.0.0/0 is everybody");
+    assert_eq!(with("", NO_PENALTY).0, "");
+    assert_eq!(with("10.6.0.2", "").0, "");
+    assert_eq!(with("10.6.0.2", &NO_PENALTY.replace("= 0", "= 0600")).0, "");
+}
+
+#[test]
+fn a_webmail_without_tls_keeps_its_right() {
+    let plain = |text: &str| {
+        let imported = import_text(&format!("protocols = imap\n{text}")).unwrap();
+        let networks = load(&imported.toml).settings.login_plain_networks;
+        let networks: Vec<_> = networks.iter().map(ToString::to_string).collect();
+        networks.join(" ")
+    };
+    let remote = |line: &str| format!("remote 10.7.0.0/24 {{\n{line}\n}}\n");
+    let allowed = remote("disable_plaintext_auth = no");
+    let both = format!("login_trusted_networks = 10.6.0.2\n{allowed}");
+    assert_eq!(plain(&both), "10.6.0.2/32 10.7.0.0/24");
+    assert_eq!(plain(&remote("auth_allow_cleartext = yes")), "10.7.0.0/24");
+    assert_eq!(plain(&remote("disable_plaintext_auth = yes")), "");
+    assert_eq!(plain(&format!("ssl = required\n{allowed}")), "");
+    assert_eq!(plain("disable_plaintext_auth = no\n"), "");
+}
+
+#[test]
 fn without_login_processes_there_is_nothing_to_import() {
     for text in ["", "ssl_cert = </a.pem\n", "service director {\n}\n"] {
         let error = import_text(text).unwrap_err();

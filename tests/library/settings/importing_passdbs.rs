@@ -150,6 +150,33 @@ fn a_check_outside_the_passdb_is_kept() {
 }
 
 #[test]
+fn auth_is_asked_where_it_changes_names_beyond_lower_case() {
+    for (head, open) in [(DIRECTOR, OPEN_23), (PROXY_24, OPEN_24)] {
+        for lines in [
+            "auth_username_format = %Ln",
+            "auth_username_format = %{user | username | lower}",
+            "auth_username_format = %u;director_username_hash = %u",
+            "protocol lmtp {;auth_username_format = %Ln;}",
+            "auth_default_realm = example.org",
+            "local 10.1.0.2 {;auth_default_domain = example.org;}",
+            "auth_username_translation = %@",
+        ] {
+            assert_kept(head, &format!("{open}{lines}"), "changes user names");
+        }
+        for lines in [
+            "auth_username_format = %Lu",
+            "auth_username_format = %{user | lower}",
+            "auth_username_format = %u",
+            "auth_username_format =;director_username_hash = %Ln",
+            "auth_default_realm =",
+        ] {
+            let imported = imported(head, &format!("{open}{lines}"));
+            assert_eq!(mail_auth(&imported), MailAuth::Backend, "{head}{lines}");
+        }
+    }
+}
+
+#[test]
 fn an_incomplete_configuration_keeps_the_check() {
     assert_kept(PROXY_23, "", "no global passdb");
     let for_lmtp = format!("protocol lmtp {{;{OPEN_23}}}");
