@@ -59,7 +59,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all help demo unit test test-interop test-driver test-optimised lint doc lint-scripts deny test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos old-program test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-oldest-rust test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-ordinary-days test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-loadgen bench-certificates bench-sessions bench-scale bench-long-link bench-recovery bench-migration soak pictures screenshots site pgo deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check
+.PHONY: all help demo unit test test-interop test-driver test-optimised lint doc lint-scripts deny test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos old-program test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-oldest-rust test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-ordinary-days test-director-guide test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-loadgen bench-certificates bench-sessions bench-scale bench-long-link bench-recovery bench-migration soak pictures screenshots site pgo deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check
 
 ## Every day
 
@@ -228,6 +228,11 @@ test-nfs: ## moves, drains, upgrades and failovers before two Dovecots on real N
 test-ordinary-days: $(if $(DEB),,deb) ## the production example through backups, restarts, renewals and upgrades
 	sh tests/setup.sh
 	EVENTS="$(ONLY)" sh tests/lab/packages/run.sh $(or $(DEB),target/packages/homing_*.deb) days
+
+# Kill a backend only at some stages: make test-director-guide ONLY="health dovecot-2.4". DEB=FILE as above.
+test-director-guide: $(if $(DEB),,deb) ## three directors with poolmon follow docs/migrate to its end, and go back
+	sh tests/setup.sh
+	STAGES="$(ONLY)" sh tests/lab/packages/run.sh $(or $(DEB),target/packages/homing_*.deb) guide
 
 # Some phases: make test-kubernetes ONLY="chart rollout"
 test-kubernetes: ## the Helm chart and the compose file on a real Kubernetes; needs micromamba

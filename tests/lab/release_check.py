@@ -44,6 +44,7 @@ PARTS = {
     "other-programs": "make test-other-servers test-thunderbird",
     "nfs": "make test-nfs",
     "ordinary-days": "make test-ordinary-days",
+    "director-guide": "make test-director-guide",
     "kubernetes": "make test-kubernetes ONLY='chart compose at-rest control rollout backends delete force-delete'",
     "chart": "make test-kubernetes ONLY='scale-proxies scale-backends typo "
     "rules list-backend fence reinstall released'",

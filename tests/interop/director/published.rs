@@ -310,7 +310,7 @@ fn no_block_of_dovecots_configuration_is_one_line() {
     }
 }
 
-/// As the README has it: from Dovecot's director on a running proxy to Homing in its place.
+/// As the appendix has it: from Dovecot's director on a running proxy to Homing in its place.
 #[test]
 fn a_block_puts_homing_in_the_place_of_dovecots_director() {
     let users = ["ann", "ben", "cat"].map(User::proxied);
@@ -335,7 +335,7 @@ fn a_block_puts_homing_in_the_place_of_dovecots_director() {
     assert!(output.status.success(), "{said}");
     let settings = write_settings(&tier.site, &String::from_utf8_lossy(&output.stdout));
     let block = block(
-        "docs/migrate/dovecot-director.md",
+        "docs/appendix/director.md",
         "dovecot-2.3",
         "service director",
     );

@@ -3,9 +3,10 @@
 # beside a real Dovecot, used, upgraded, removed and purged. Beside these, the pages of docs/start on a whole site.
 # Needs root and debootstrap.
 #
-#   tests/lab/packages/run.sh PACKAGE.deb [bookworm|trixie|start|tuning|days]
+#   tests/lab/packages/run.sh PACKAGE.deb [bookworm|trixie|start|tuning|walk|days|guide]
 #
 #   EVENTS            for `days`, which runs only when it is named: some of the events of tests/lab/days
+#   STAGES            for `guide`, likewise: the stages of tests/lab/guide that lose a backend. `walk` is its first stage
 #   HOMING_RELEASED   an older package: upgraded from under load, with sockets elsewhere than the package has them
 #   HOMING_RELEASED_ENDS_SESSIONS   not empty: that package cannot hand its sessions over
 #
@@ -25,7 +26,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 PATIENCE=90
 
 package=$(realpath "$1")
-releases=${2:-bookworm trixie start tuning}
+releases=${2:-bookworm trixie start tuning walk}
 
 say() {
     echo "tests/lab/packages: $*" >&2
@@ -66,8 +67,9 @@ boot() {
     group=$(mktemp -d "$groups/$release.XXXXXX")
     chmod 755 "$group"
     # The root stays as it is: all writes go to memory. $! is unshare; its child is the first process in there.
+    # $host_network is a command that enters the network of another host.
     # shellcheck disable=SC2016 # for the inner shell
-    unshare --mount --pid --net --ipc --uts --fork --kill-child \
+    ${host_network:-unshare --net} unshare --mount --pid --ipc --uts --fork --kill-child \
         sh -c 'echo 0 > "$0/cgroup.procs" && exec unshare --cgroup "$@"' "$group" \
         sh "$here/boot.sh" "${host_root:-$cache/mail-$release}" "$work" > "$work/console" 2>&1 &
     unshare_pid=$!
@@ -474,16 +476,14 @@ take_ports() {
     printf '\n[[listener]]\ntype = "imap"\naddress = "127.0.0.1:143"\n' >> "$inside/etc/homing/homing.toml"
     block migrate/dovecot-proxy.md "$section" dovecot-2.3 >> "$inside/etc/dovecot/dovecot.conf"
     must in_it systemctl disable homing 2>> "$work/console"
-    steps migrate/dovecot-proxy.md "$section" > "$work/steps"
-    must grep -qx "systemctl enable homing" "$work/steps"
-    head -n 3 "$work/steps" > "$inside/root/steps"
+    page migrate/dovecot-proxy.md -n 's/^ *systemctl /systemctl /p' > "$inside/root/steps"
     must in_it sh -ex /root/steps 2>> "$work/console"
     must in_it systemctl is-enabled -q homing
     wait_for "login at Homing itself" login hugo
     wait_logged homing "imap-login: .*user=<hugo>"
     cp "$work/homing.toml" "$inside/etc/homing/"
     cp "$work/dovecot.conf" "$inside/etc/dovecot/"
-    tail -n +4 "$work/steps" > "$inside/root/steps"
+    steps migrate/dovecot-proxy.md "$section" > "$inside/root/steps"
     must in_it sh -ex /root/steps 2>> "$work/console"
     wait_for "login at Dovecot again" login alice
 }
@@ -697,7 +697,7 @@ test_release() {
     die_in_upgrade
     change_hash
     take_ports
-    walk_it
+    as_dovecots_service
     run_demo
     remove_it
     halt
@@ -730,13 +730,14 @@ for release in $releases; do
     start) test_start ;;
     tuning) test_tuning ;;
     days) test_days ;;
+    walk | guide) test_guide "$release" ;;
     *) test_release "$release" ;;
     esac &
     running="$running $!"
 done
 tests=$running
-# The ordinary days test the program, in whatever package.
-if [ "$releases" = days ]; then
+# The ordinary days and the whole guide test the program, in whatever package.
+if [ "$releases" = days ] || [ "$releases" = guide ]; then
     wait $tests
     running=
     exit
