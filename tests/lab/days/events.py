@@ -17,6 +17,8 @@ from production import CONFIG, PASSDB, QUIET, TRUST_AS_LOGINS_DO, Site, block
 NOBODY, BACKEND, EVERYBODY = Whose
 # Seconds in which the fence command would follow a majority's vote. It takes about two.
 TIME_TO_ACT = 6
+# Seconds for which a failed login or delivery counts in the verdict (docs/reference/metrics.md, when a fault clears).
+FAILURE_COUNTS = 10
 EVENTS: list[Event] = []
 
 
@@ -203,6 +205,7 @@ def expect_failover(site: Site, backend: Backend) -> None:
     shown = site.admin.run("homing backend health --wide")
     expect("down by health, and fenced: " in shown, f"the fence is not shown: {shown}")
     site.wait_until_served()
+    time.sleep(FAILURE_COUNTS)
 
     def is_back() -> bool:
         is_sound = backend.is_running and site.is_sound()
