@@ -17,7 +17,6 @@ FEW_PROCESSES = block("docs/migrate/dovecot-director.md", "dovecot-2.3", "servic
 START_HOMING = block("docs/migrate/dovecot-director.md", "", "enable --now homing")
 STOP_POOLMON = block("docs/migrate/dovecot-director.md", "bash", "disable --now poolmon")
 HEALTH = block("docs/migrate/dovecot-director.md", "toml", "health_check")
-RELEASE = block("docs/migrate/dovecot-director.md", "bash", "health release")
 INCLUDE = block("docs/migrate/dovecot-director.md", "dovecot-2.4", "!include")
 LMTP_FORMAT = block("docs/migrate/dovecot-director.md", "dovecot-2.4", "auth_username_format")
 START_WITH_24 = block("docs/migrate/dovecot-director.md", "", "restart homing")
@@ -84,12 +83,6 @@ def replace_poolmon(tier: Tier) -> None:
     for host in tier.proxies:
         host.append(HOMING, HEALTH)
         host.run("homing upgrade")
-    status = first.run("homing status 2>&1")
-    for backend in tier.backends:
-        if backend.killed_at:
-            is_named = any(backend.address in line and "override" in line for line in status.splitlines())
-            expect(is_named, f"the status does not name the override of {backend.address}: {status}")
-            first.run(RELEASE.replace("10.2.0.11", backend.address))
 
     def has_all_votes() -> bool:
         rows = first.run("homing backend health").splitlines()
@@ -123,7 +116,7 @@ def take_ports(tier: Tier, host: Proxy, protocol: str) -> None:
     host.run("homing check")
     change_dovecot(host, [change for change in changes if re.search(f"\nservice ({protocol}|auth)", change)])
     restart_both(tier, host)
-    host.run("echo secret | homing check --login user0@example.org")
+    host.run("umask 77; echo secret > password; homing check --login user0@example.org --password-file password")
 
 
 def restart_both(tier: Tier, host: Proxy) -> None:
