@@ -133,7 +133,7 @@ class User:
             self.backend = backend
             session = Session(self.name, route, backend, now, now)
             self._journal.sessions.append(session)
-            while threading.main_thread().is_alive():
+            while host.is_in_service():
                 asked = time.monotonic()
                 connection.noop()
                 session.until = self._served[client, host] = asked
