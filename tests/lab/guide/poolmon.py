@@ -1,4 +1,7 @@
-"""A stand-in for poolmon, which Debian does not package. It gives the same commands at the admin socket."""
+"""A stand-in for poolmon, which Debian does not package. It gives the same commands at the admin socket.
+
+Unlike poolmon it repeats the flush while a dead backend has users, as the guide tells the operator to.
+"""
 
 import contextlib
 import socket
@@ -23,10 +26,12 @@ def scan(host: Proxy) -> None:
         return
     # The director may be restarting.
     with contextlib.suppress(OSError):
-        for address, is_up in host.backends_up().items():
-            works = greets(address)
-            if works and not is_up:
-                host.ask_director("HOST-UP", address)
-            elif is_up and not works:
+        for address, _weight, users, _tag, state, *_ in host.ask_director("HOST-LIST"):
+            if greets(address):
+                if state == "D":
+                    host.ask_director("HOST-UP", address)
+                continue
+            if state == "U":
                 host.ask_director("HOST-DOWN", address)
+            if users != "0":
                 host.ask_director("HOST-FLUSH", address)

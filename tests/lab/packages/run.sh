@@ -6,7 +6,7 @@
 #   tests/lab/packages/run.sh PACKAGE.deb [bookworm|trixie|start|tuning|walk|days|guide]
 #
 #   EVENTS            for `days`, which runs only when it is named: some of the events of tests/lab/days
-#   STAGES            for `guide`, likewise: the stages of tests/lab/guide that lose a backend. `walk` is its first stage
+#   STAGES            for `guide`, likewise: the stages of tests/lab/guide that lose a backend. `walk` is the first one
 #   HOMING_RELEASED   an older package: upgraded from under load, with sockets elsewhere than the package has them
 #   HOMING_RELEASED_ENDS_SESSIONS   not empty: that package cannot hand its sessions over
 #

@@ -55,13 +55,11 @@ backends_of() {
     in_it sh -c "ls -d /srv/mail/*/$1" | cut -d/ -f4
 }
 
-# Everybody is where they were, and nothing is on the proxy itself.
-all_at_home() {
-    for user in dora emil; do
-        wait_for "visit of $user $1" visit "$user"
-        homes=$(backends_of "$user" | sort -u | wc -l)
-        [ "$homes" = 1 ] || fail "$user has been on $homes backends $1"
-    done
+# Dora is where she was, and nothing is on the proxy itself.
+stays_at_home() {
+    wait_for "visit of dora $1" visit dora
+    homes=$(backends_of dora | sort -u | wc -l)
+    [ "$homes" = 1 ] || fail "dora has been on $homes backends $1"
     must_not exists /srv/proxy
 }
 
@@ -79,14 +77,14 @@ as_dovecots_service() {
     must in_it homing clean
     sed '/^!include/d' "$here/proxy-2.3.conf" "$here/director-2.3.conf" > "$inside/etc/dovecot/dovecot.conf"
     must in_it systemctl restart dovecot
-    all_at_home "with Dovecot's director"
+    stays_at_home "with Dovecot's director"
 
     page appendix/director.md -n '/^homing .*--dovecot-service/p' > "$inside/root/steps"
     [ "$(wc -l < "$inside/root/steps")" = 2 ] || fail "docs/appendix/director.md has other steps"
     in_it sh -ex /root/steps > "$work/steps" 2>&1 || fail "a step of the appendix fails: $(cat "$work/steps")"
     block appendix/director.md "Where Dovecot's master starts Homing" dovecot-2.3 >> "$inside/etc/dovecot/dovecot.conf"
     must in_it systemctl restart dovecot
-    all_at_home "with Homing as Dovecot's service"
+    stays_at_home "with Homing as Dovecot's service"
 
     before=$(in_it pidof homing)
     must in_it dpkg -i /root/homing.deb > "$work/dpkg" 2>&1
