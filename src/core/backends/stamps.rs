@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Backends, HostLine};
+use super::{Backend, Backends, HostLine};
 use crate::Wall;
 use crate::stamp::CoarseStamp;
 use homing_wire::identity::BackendId;
@@ -17,6 +17,19 @@ pub const GONE_SECS: u64 = 90 * 24 * 3600;
 
 /// Most removed backends that are remembered; the oldest are forgotten first, and named ones last.
 pub const MAX_GONE: usize = 4096;
+
+/// How long after a flush a line may arrive that was sent before it, in seconds.
+const CROSSING_SECS: u64 = 10;
+
+impl Backend {
+    /// Whether a user that is announced here now was announced before its sender learned of the last flush. No proxy
+    /// places a user at a backend that is down, and the sender forgets this one when the flush reaches it.
+    pub fn is_just_flushed(&self, now: Wall) -> bool {
+        self.down
+            && self.emptied >= self.last_updown_change
+            && now.0 < self.emptied.0.saturating_add(CROSSING_SECS)
+    }
+}
 
 /// Whose state of a backend counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

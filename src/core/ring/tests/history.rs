@@ -13,6 +13,26 @@ fn moved(seq: u32, hash: u32, host: u8) -> String {
 }
 
 #[test]
+fn a_login_that_crosses_the_flush_of_a_dead_backend_does_not_return_there() {
+    let (mut s, left, right) = between();
+    s.command(TierCommand::Down(backend(1))).unwrap();
+    s.round(left, right);
+    let is_taken = |s: &mut Scripted, hash: u32, host: u8| {
+        s.say(left, &s.user(hash, host, 0));
+        s.known(hash).is_some()
+    };
+    assert!(is_taken(&mut s, 5, 1), "down, but not flushed");
+    for host in [1, 2] {
+        s.command(TierCommand::ForgetUsers(backend(host))).unwrap();
+        s.round(left, right);
+    }
+    assert!(!is_taken(&mut s, 5, 1));
+    assert!(is_taken(&mut s, 6, 2), "flushed, but up");
+    s.pass(10);
+    assert!(is_taken(&mut s, 5, 1), "its sender has kept the user");
+}
+
+#[test]
 fn expired_users_are_neither_handed_over_nor_taken() {
     let mut s = Scripted::started(&Setup::default());
     let left = s.met(31);

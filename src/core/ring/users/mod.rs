@@ -64,6 +64,13 @@ impl Placed {
     }
 }
 
+/// Whether users that are announced at this backend were forgotten meanwhile. They would be back at a backend that is
+/// down, and poolmon flushes only once.
+fn has_crossed_a_flush(id: BackendId, tier: &TierState) -> bool {
+    let backend = tier.backends().find(id);
+    backend.is_some_and(|backend| backend.is_just_flushed(tier.now().wall))
+}
+
 /// How a line about a user is treated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LineKind {
@@ -130,6 +137,8 @@ impl UserLines {
             {
                 line.tier.mesh.charge(IDLE_LINE)
             }
+            Command::User { backend, .. } | Command::Users(HandUsers { backend, .. })
+                if has_crossed_a_flush(*backend, line.tier) => {}
             Command::User {
                 hash,
                 backend,
