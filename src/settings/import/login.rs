@@ -4,7 +4,7 @@ use ipnet::IpNet;
 
 use super::conf::Set;
 use super::listeners::{DisabledService, Found};
-use super::{Import, NoteKind, certificates, webmail, write};
+use super::{Import, NoteKind, certificates, names, webmail, write};
 use crate::kinds::Kind;
 use crate::listening::listener::DEFAULT_MODE;
 use crate::schema::table;
@@ -92,7 +92,8 @@ pub(super) fn import(import: &mut Import<'_>) {
         let set = theirs.iter().find_map(|key| import.root.find(key));
         // The director's import may have had it.
         let is_known = import.settings.iter().any(|(key, _)| *key == ours);
-        if let Some(set) = set.filter(|_| !is_known) {
+        let is_void = ours == "auth_default_domain" && names::lose_their_domain(import.root);
+        if let Some(set) = set.filter(|_| !is_known && !is_void) {
             setting(import, ours, &set);
         }
     }

@@ -16,6 +16,22 @@ const LOWER_CASE: [&str; 3] = ["%Lu", "%L{user}", "%{user|lower}"];
 /// Formats that leave a name as it was typed.
 const AS_TYPED: [&str; 3] = ["", "%u", "%{user}"];
 
+/// Formats that remove the domain.
+const WITHOUT_DOMAIN: [&str; 5] = [
+    "%n",
+    "%Ln",
+    "%{user|username}",
+    "%{user|username|lower}",
+    "%{user|lower|username}",
+];
+
+/// Whether auth removes every domain again, its default domain too. With that default domain Homing's commands would
+/// look for another name than auth has placed.
+pub(super) fn lose_their_domain(root: &Section) -> bool {
+    let format = root.settings.get(FORMAT);
+    format.is_some_and(|set| is_one_of(&WITHOUT_DOMAIN, set))
+}
+
 /// A setting by which auth gives a user another hash than Homing would.
 pub(super) struct Renaming<'c> {
     pub(super) name: &'c str,

@@ -177,6 +177,20 @@ fn auth_is_asked_where_it_changes_names_beyond_lower_case() {
 }
 
 #[test]
+fn a_default_domain_that_the_format_removes_is_not_imported() {
+    for (format, domain) in [
+        ("%Ln", ""),
+        ("%{user | username | lower}", ""),
+        ("%Lu", "example.org"),
+    ] {
+        let lines = format!("auth_default_realm = example.org;auth_username_format = {format}");
+        let imported = imported(DIRECTOR, &format!("{OPEN_23}{lines}"));
+        assert_eq!(load(&imported.toml).settings.auth_default_domain, domain);
+        assert_eq!(mail_auth(&imported), MailAuth::Dovecot, "{format}");
+    }
+}
+
+#[test]
 fn an_incomplete_configuration_keeps_the_check() {
     assert_kept(PROXY_23, "", "no global passdb");
     let for_lmtp = format!("protocol lmtp {{;{OPEN_23}}}");
