@@ -167,3 +167,11 @@ fn a_roll_call_that_overtakes_the_table_must_release_no_move() {
     assert_eq!(broken(Some(Bug::ReverseCallConfirms)), Some("S1 fenced"));
     assert_eq!(broken(None), None);
 }
+
+#[test]
+fn a_proxy_behind_a_wrong_mtu_must_not_open_the_ring() {
+    for seed in [0, 1] {
+        let found = crate::slow_joins::run(seed, Some(Bug::DoneAtOnce), false).violation;
+        assert_eq!(found.map(|found| found.name), Some("R3 sick proxy"));
+    }
+}

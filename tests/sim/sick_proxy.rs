@@ -94,13 +94,13 @@ impl World {
     }
 
     /// Since when the move has kept its user out that has done so for longest at this proxy.
-    fn oldest_move(&self, node: usize) -> Option<u64> {
+    pub fn oldest_move(&self, node: usize) -> Option<u64> {
         let flags = self.nodes[node].process.as_ref()?.flags.values();
         flags.filter_map(|flags| flags.killing).min()
     }
 
     /// Whether this proxy places new users.
-    fn is_open(&self, node: usize) -> bool {
+    pub fn is_open(&self, node: usize) -> bool {
         let process = self.nodes[node].process.as_ref();
         process.is_some_and(|process| process.ring.standing().synced)
     }

@@ -1,4 +1,4 @@
-//! Two data centres, and links over which the user table takes long.
+//! Two data centres, and links over which the user table takes long or is lost.
 
 use std::collections::BTreeSet;
 
@@ -16,6 +16,10 @@ pub struct Topology {
     pub narrow: BTreeSet<usize>,
     /// What a line of users takes on a narrow link. It stands for thousands.
     pub line_time: u64,
+    /// The proxies that get no large packets, as behind a wrong MTU.
+    pub no_large_to: BTreeSet<usize>,
+    /// The proxies whose large packets are lost.
+    pub no_large_from: BTreeSet<usize>,
 }
 
 impl Topology {
@@ -25,6 +29,16 @@ impl Topology {
         } else {
             DISTANCE
         }
+    }
+
+    /// How many of these bytes get through. The table is in large packets, and nothing overtakes a packet that is lost.
+    pub fn passing(&self, from: usize, to: usize, bytes: &[u8]) -> usize {
+        if !self.no_large_from.contains(&from) && !self.no_large_to.contains(&to) {
+            return bytes.len();
+        }
+        let lines = bytes.split_inclusive(|byte| *byte == b'\n');
+        let small = lines.take_while(|line| !line.starts_with(b"UU\t"));
+        small.map(<[u8]>::len).sum()
     }
 
     /// On a narrow link: how many of these bytes end with the first line of users.

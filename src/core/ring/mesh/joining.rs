@@ -1,0 +1,210 @@
+//! A ring that works without a proxy keeps its links until that proxy has the user table (docs/protocol/ring.md, the
+//! ring stays closed).
+//!
+//! Each neighbour gives its old link up at the joining proxy's DONE. So that proxy holds its DONE for one side back until
+//! the handshake at the other side is complete. A slow or broken link then delays only the proxy that has it.
+
+use std::time::Duration;
+
+use super::Mesh;
+use super::connection::PeerConnection;
+use crate::Mono;
+use crate::ring::driver::ConnId;
+use crate::ring::timers::Timer;
+use homing_wire::ring::{Command, JoinKind, MemberId, RingLevel};
+
+/// The wait for a handshake to begin at the other side. Without one the link there may be cut, and a tunnel round it
+/// needs this side's connection to be complete.
+const OTHER_SIDE: Duration = Duration::from_secs(3);
+/// The lines that have piled up behind the table must be through in this time, or new users would wait for them.
+const LONGEST_LAG: Duration = Duration::from_secs(2);
+/// A handshake without a byte for this long has stalled. Its other end dials again after 6 s at the earliest.
+const STALL: Duration = Duration::from_secs(5);
+/// How long a stall is remembered. The next attempt stalls sooner, if the link is still broken.
+const STALL_MEMORY: Duration = Duration::from_secs(30);
+/// After an upgrade the ring opens for this proxy at once, for as long as the old process's lease could last.
+const AFTER_UPGRADE: Duration = Duration::from_secs(30);
+
+/// How this proxy's attempts to join have gone.
+#[derive(Debug, Default)]
+pub(super) struct Joining {
+    upgraded_until: Mono,
+    stalled_until: Mono,
+    /// A table for this proxy has stalled, and none has arrived since. It keeps out of a ring that is being formed too.
+    lacks_table: bool,
+}
+
+impl Mesh {
+    /// This process has the sessions of the one before, and perhaps its lease. The ring must not go on without it.
+    pub fn follow_predecessor(&mut self) {
+        self.joining.upgraded_until = self.now.mono + AFTER_UPGRADE;
+    }
+
+    /// How this proxy joins. `None`: it is in a complete ring.
+    pub(super) fn join_kind(&self) -> Option<JoinKind> {
+        let now = self.now.mono;
+        if self.standing.is_handshaked() {
+            None
+        } else if now < self.joining.upgraded_until {
+            Some(JoinKind::Upgraded)
+        } else if now < self.joining.stalled_until {
+            Some(JoinKind::Stalled)
+        } else {
+            Some(JoinKind::Ordinary)
+        }
+    }
+
+    /// Our side of a handshake is complete. Sends DONE, now or from [`Mesh::send_held_done`].
+    pub fn finish_handshake(&mut self, id: ConnId) {
+        if let Some(peer) = self.connections.get_mut(id) {
+            peer.owe_done(self.now.mono);
+        }
+        self.try_done(id);
+    }
+
+    /// Sends each DONE that need not wait any more. It is called once for each input.
+    pub fn send_held_done(&mut self) {
+        for id in self.connections.ids(|peer| peer.owes_done().is_some()) {
+            self.try_done(id);
+        }
+        self.timers.set(Timer::Joining, self.next_join_deadline());
+    }
+
+    fn try_done(&mut self, id: ConnId) {
+        let is_due = |peer: &PeerConnection| !is_being_fed(peer) && !self.awaits_other_side(peer);
+        if !self.connection(id).is_some_and(is_due) {
+            return;
+        }
+        // The right gives its old link up soon after DONE, so the left must have caught up by then.
+        let mut concerned = [self.left, Some(id)].into_iter().flatten();
+        if let Some(lagging) = concerned.find(|&id| self.lags(id)) {
+            return self.ping(lagging);
+        }
+        if let Some(peer) = self.connections.get_mut(id) {
+            peer.done_sent(self.now.mono);
+        }
+        self.send(id, &Command::Done);
+    }
+
+    fn may_hold_done(&self, peer: &PeerConnection) -> bool {
+        matches!(
+            self.join_kind(),
+            Some(JoinKind::Ordinary | JoinKind::Stalled)
+        ) && peer.knows(RingLevel::HELD_DONE)
+    }
+
+    fn awaits_other_side(&self, peer: &PeerConnection) -> bool {
+        let other_side = if peer.is_dialler() {
+            self.left
+        } else {
+            self.right
+        };
+        if other_side.is_some() || !self.may_hold_done(peer) {
+            return false;
+        }
+        let is_stalled = self.join_kind() == Some(JoinKind::Stalled);
+        // Among proxies that all join, one must be first.
+        if peer.is_joining() {
+            return is_stalled && self.joining.lacks_table && peer.is_dialler();
+        }
+        let is_other_handshake = |other: &PeerConnection| {
+            other.is_dialler() != peer.is_dialler() && is_in_handshake(other)
+        };
+        is_stalled
+            || self.connections.any(is_other_handshake)
+            || peer
+                .owes_done()
+                .is_some_and(|since| self.now.mono < since + OTHER_SIDE)
+    }
+
+    /// Whether a proxy of the ring waits for our DONE, and no PONG has shown that its connection is free of a backlog.
+    fn lags(&self, id: ConnId) -> bool {
+        self.connection(id).is_some_and(|peer| {
+            let lag = peer.round_trip().unwrap_or(peer.age(self.now.mono));
+            let is_held =
+                peer.owes_done().is_some() && self.may_hold_done(peer) && !peer.is_joining();
+            is_held && !peer.is_sent_away() && lag >= LONGEST_LAG
+        })
+    }
+
+    /// Handles a received OPTIONS line, which follows the last user of a handshake.
+    pub fn table_received(&mut self, id: ConnId) {
+        if let Some(peer) = self
+            .connections
+            .get_mut(id)
+            .filter(|peer| !peer.is_dialler())
+        {
+            peer.table_received();
+            self.joining.lacks_table = false;
+        }
+    }
+
+    /// Notes a handshake that has stalled. Returns its peer if the other proxies do not know of that yet: this proxy must
+    /// then stop serving, and greet them again.
+    pub fn take_stall(&mut self) -> Option<MemberId> {
+        let kind = self.join_kind();
+        if kind.is_none() {
+            self.joining = Joining::default();
+        }
+        if matches!(kind, None | Some(JoinKind::Upgraded)) {
+            return None;
+        }
+        let now = self.now.mono;
+        let stalled = self
+            .connections
+            .values()
+            .filter(|peer| stalls_at(peer).is_some_and(|at| at <= now));
+        let peer = stalled.min_by_key(|peer| peer.is_dialler())?;
+        let had_stalled = kind == Some(JoinKind::Stalled);
+        let lacked_table = had_stalled && self.joining.lacks_table;
+        self.joining.stalled_until = now + STALL_MEMORY;
+        self.joining.lacks_table = lacked_table || !peer.is_dialler();
+        let is_news = !had_stalled || self.joining.lacks_table != lacked_table;
+        peer.member().filter(|_| is_news)
+    }
+
+    fn next_join_deadline(&self) -> Option<Mono> {
+        self.join_kind()?;
+        let of_peer = |peer: &PeerConnection| {
+            let held_until = peer.owes_done().map(|since| since + OTHER_SIDE);
+            [held_until, stalls_at(peer)]
+        };
+        let own = [self.joining.upgraded_until, self.joining.stalled_until];
+        let deadlines = self.connections.values().flat_map(of_peer).flatten();
+        deadlines.chain(own).filter(|&at| at > self.now.mono).min()
+    }
+
+    /// Whether a joining proxy may answer lookups by our handshake, although no line that goes round the ring passes it.
+    pub fn has_serving_joiner(&self) -> bool {
+        let serves = |peer: &PeerConnection| match peer.join_kind() {
+            Some(JoinKind::Ordinary) => true,
+            Some(JoinKind::Stalled) => false,
+            // The ring opens for such a proxy, so fencing holds all moves.
+            Some(JoinKind::Upgraded) | None => peer.is_joining() && !self.standing.needs_majority(),
+        };
+        let is_fed =
+            |peer: &PeerConnection| peer.exchange().has_our_backends && !peer.is_established();
+        self.standing.is_handshaked() && self.connections.any(|peer| is_fed(peer) && serves(peer))
+    }
+
+    /// Whether a proxy may have sessions or tasks that no question reaches: a right that has just gone, or one that joins.
+    /// With fencing the latter has none before it is in the ring.
+    pub fn misses_sessions(&self) -> bool {
+        self.misses_right() || !self.standing.needs_majority() && self.has_serving_joiner()
+    }
+}
+
+fn is_being_fed(peer: &PeerConnection) -> bool {
+    peer.exchange().next_shard.is_some()
+}
+
+fn is_in_handshake(peer: &PeerConnection) -> bool {
+    peer.is_introduced() && !peer.is_established() && !peer.is_sent_away()
+}
+
+/// When a handshake counts as stalled. `None`: no users are on their way, or the peer may only be busy.
+fn stalls_at(peer: &PeerConnection) -> Option<Mono> {
+    let is_waiting = peer.has_sent_table() || peer.owes_done().is_some() && !is_being_fed(peer);
+    (is_in_handshake(peer) && !is_waiting && peer.knows(RingLevel::HELD_DONE))
+        .then(|| peer.last_progress() + STALL)
+}
