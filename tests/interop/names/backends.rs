@@ -10,6 +10,7 @@ use homing_kit::http_client::Request;
 use homing_kit::manual::block;
 use homing_kit::name_server::Zone;
 use homing_kit::standalone::{EchoAuth, Peer, Site};
+use nix::sys::signal::Signal;
 use rcgen::SanType;
 
 use crate::interop::names::backend_rig::{
@@ -320,7 +321,7 @@ fn a_failing_backend_that_has_left_dns_does_not_count_for_the_floor() {
     let settings = (world.settings(21, SRV).append(&check))
         .set("health_floor", "100")
         .set("health_fence_command", &format!("{command:?}"));
-    let proxy = world.start(settings);
+    let mut proxy = world.start(settings);
     proxy.wait_column("locator", &addresses.join(" "));
 
     listeners.truncate(2);
@@ -332,6 +333,12 @@ fn a_failing_backend_that_has_left_dns_does_not_count_for_the_floor() {
 
     // The second one passes its check, so it stays without DNS. The floor keeps the third, which DNS still has.
     world.serve(&[(0, 11), (2, 13)]);
+    // DNS may drop a host that boots, so the fence command waits. A lower floor ends that, and still needs all four.
+    proxy.wait_log("it may be booting after a shared failure");
+    assert!(!fenced.exists());
+    proxy.0.site.change("health_floor", "99");
+    proxy.0.site.write();
+    proxy.0.signal(Signal::SIGHUP);
     proxy.wait_column("state", "up up up down");
     let told = format!("{} imap-3.dovecot.test\n", addresses[3]);
     assert_eq!(fs::read_to_string(&fenced).unwrap(), told);
