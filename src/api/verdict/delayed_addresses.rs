@@ -1,5 +1,5 @@
-//! The note for an address at which many right passwords wait. A guesser at a shared address can cause that, so it
-//! never pages.
+//! The note for an address at which many right passwords wait. A brute-force attack from a shared address can
+//! cause that, so the note never pages.
 
 use super::document::{Answer, Cause};
 use super::evidence::ProxyWarning;

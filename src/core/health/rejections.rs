@@ -34,7 +34,7 @@ pub(super) struct Rejections {
 }
 
 impl Rejections {
-    /// What the other proxies are told of the logins at a backend.
+    /// The users' logins at a backend, as this proxy reports them to the other proxies.
     pub fn logins_at(&self, backend: BackendId) -> UserLogins {
         self.logins.get(&backend).cloned().unwrap_or_default()
     }

@@ -9,9 +9,9 @@ use homing_wire::identity::BackendId;
 impl Health {
     /// The backends whose users will soon have another one, unless something else fails.
     ///
-    /// That lasts from the first failed probe until the users have moved, and includes the fence command and its wait
-    /// for a restart. Nothing that can last for minutes counts: the floor, a shared failure and the boot time after it,
-    /// a failed fence command, a tied vote, or a manual override.
+    /// A failover is under way from the first failed probe until the users have moved, including the fence command and
+    /// its wait for a restart. Nothing that can last for minutes counts: the floor, a shared failure and the boot time
+    /// after it, a failed fence command, a tied vote, or a manual override.
     pub fn failovers_under_way(&self) -> BTreeSet<BackendId> {
         let can_act = self.tier_obstacle().is_none();
         let Some(view) = self.view.as_ref().filter(|_| can_act) else {

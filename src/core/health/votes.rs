@@ -27,7 +27,7 @@ struct Peer {
     alive: BTreeSet<BackendId>,
     /// The protocols of the proxy's sessions at each backend.
     sessions: BTreeMap<BackendId, BTreeSet<String>>,
-    /// Its users' logins at the backends that reject its checks.
+    /// The logins of the proxy's users at each backend that rejects the proxy's checks.
     logins: BTreeMap<BackendId, UserLogins>,
     fence_delays: BTreeMap<BackendId, Option<FenceDelay>>,
     joined: bool,
