@@ -1,7 +1,4 @@
-"""A stand-in for poolmon, which Debian does not package. It gives the same commands at the admin socket.
-
-Unlike poolmon it repeats the flush while a dead backend has users, as the guide tells the operator to.
-"""
+"""A stand-in for poolmon, which Debian does not package. It gives the same commands at the admin socket."""
 
 import contextlib
 import socket
@@ -26,12 +23,10 @@ def scan(host: Proxy) -> None:
         return
     # The director may be restarting.
     with contextlib.suppress(OSError):
-        for address, _weight, users, _tag, state, *_ in host.ask_director("HOST-LIST"):
-            if greets(address):
-                if state == "D":
-                    host.ask_director("HOST-UP", address)
-                continue
-            if state == "U":
+        for address, is_up in host.backends_up().items():
+            works = greets(address)
+            if works and not is_up:
+                host.ask_director("HOST-UP", address)
+            elif is_up and not works:
                 host.ask_director("HOST-DOWN", address)
-            if users != "0":
                 host.ask_director("HOST-FLUSH", address)
