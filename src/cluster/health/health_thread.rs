@@ -349,8 +349,7 @@ impl Worker {
             self.shown_certificates.clear(&self.setup.mail.tls.watch);
             for (_, probing) in std::mem::take(&mut self.probing) {
                 self.io.close(probing.running.upstream.sock);
-                let why = "the checks have changed".to_owned();
-                self.health.not_probed(probing.probe, why);
+                self.health.cancel_probe(probing.probe);
             }
         }
         self.health.set_policy(policy(&self.config, &checks));

@@ -184,9 +184,17 @@ impl Watch {
         self.error = Some(why);
     }
 
-    /// The backend may just have been repaired. A check that has failed probes it at once, and abstains until then.
+    /// The running probe was cancelled without a result. The next one begins at once.
+    pub fn cancel(&mut self) {
+        if std::mem::take(&mut self.running) {
+            self.next = self.begun;
+        }
+    }
+
+    /// The backend may just have been repaired. A check that is down, or whose last probe has failed, probes it at once
+    /// and abstains until then.
     pub fn recheck(&mut self, now: Mono) {
-        if self.state == State::Down {
+        if self.state == State::Down || self.failing.is_some() {
             self.valid_from = now;
             self.next = now;
         }
@@ -224,8 +232,15 @@ impl Watch {
     /// Whether a probe has lacked its greeting, or is about to fail, and no sign of life is younger than that probe.
     pub fn needs_sign_of_life(&self, rhythm: Rhythm, now: Mono) -> bool {
         let is_overdue = self.running && now.since(self.begun) >= rhythm.timeout / 2;
-        is_overdue && self.sign_of_life < Some(self.begun)
+        is_overdue && !self.has_lived_during_probe(rhythm)
             || self.lacks_only_greeting(rhythm) && self.sign_of_life < self.probed
+    }
+
+    /// Whether the backend has worked while the last probe waited. A sign early in the first probe that fails may be the
+    /// last one before a crash, so it does not count.
+    fn has_lived_during_probe(&self, rhythm: Rhythm) -> bool {
+        let margin = self.in_trouble().map_or(rhythm.timeout / 2, |_| 0);
+        self.sign_of_life >= Some(self.begun.after(margin))
     }
 
     /// The backend has completed a command, or has greeted at another port.
@@ -243,7 +258,7 @@ impl Watch {
             .filter(|&end| self.last_failed < Some(end))
     }
 
-    fn count_failure(&mut self, failure: &Failure, now: Mono) {
+    fn count_failure(&mut self, failure: &Failure, rhythm: Rhythm, now: Mono) {
         self.last_failure = failure.kind;
         self.last_failed = Some(self.begun);
         if failure.kind == FailureKind::Refused {
@@ -251,10 +266,13 @@ impl Watch {
         }
         self.other_failures =
             self.other_failures << 1 | u64::from(failure.kind != FailureKind::NoGreeting);
-        self.failures_since_sign = match self.sign_of_life >= Some(self.begun) {
-            true => Some(0),
-            false => self.failures_since_sign.map(|it| it.saturating_add(1)),
+        self.failures_since_sign = if self.has_lived_during_probe(rhythm) {
+            Some(0)
+        } else {
+            self.failures_since_sign
+                .map(|failures| failures.saturating_add(1))
         };
+        self.failing.get_or_insert(now);
     }
 
     /// Whether too many of the last probes have failed, in whatever order.
@@ -300,12 +318,9 @@ impl Watch {
         self.probed = Some(self.begun);
         self.times.add(now.since(self.begun));
         let good = result.is_ok();
-        self.failing = match good {
-            true => None,
-            false => self.failing.or(Some(now)),
-        };
+        self.failing.take_if(|_| good);
         match &result {
-            Err(failure) => self.count_failure(failure, now),
+            Err(failure) => self.count_failure(failure, rhythm, now),
             Ok(()) if !self.by_share => self.failures_since_sign = None,
             Ok(()) => {}
         }
@@ -321,6 +336,8 @@ impl Watch {
         let often = self.fails_often(rhythm);
         if self.state == new {
             self.against = 0;
+            // A whole outage ends as usual, even if single failures came before it.
+            self.by_share &= self.history.trailing_ones() <= rhythm.fall;
             return false;
         }
         self.against += 1;
@@ -393,6 +410,42 @@ mod tests {
         assert_eq!(states("---+-++"), "??ddddu");
         assert_eq!(states("--- - -".replace(' ', "").as_str()), "??ddd");
         assert_eq!(states("+--+--+---"), "uuuuuuuuud");
+    }
+
+    #[test]
+    fn an_outage_after_single_failures_ends_with_its_first_successes() {
+        let rhythm = Rhythm {
+            fall_share: 60,
+            ..RHYTHM
+        };
+        let mut watch = watch();
+        let mut see = |results: &str| {
+            for result in results.chars() {
+                let result = if result == '+' { Ok(()) } else { bad() };
+                watch.ended(result, rhythm, Mono(0), Wall(0));
+            }
+            watch.says()
+        };
+        assert_eq!(see("+--+--"), Verdict::Failed);
+        assert_eq!(see("--+"), Verdict::Unknown);
+        assert_eq!(see("+"), Verdict::Good);
+    }
+
+    #[test]
+    fn the_last_response_before_a_crash_is_no_sign_of_life() {
+        for (after, counts) in [(Mono::SECOND / 10, false), (3 * Mono::SECOND, true)] {
+            let mut watch = watch();
+            assert!(watch.begin(RHYTHM, 0, Mono(0)));
+            watch.note_sign_of_life(Mono(after));
+            let overdue = Mono(4 * Mono::SECOND);
+            assert_eq!(watch.needs_sign_of_life(RHYTHM, overdue), !counts);
+            let silence = Failure {
+                why: "no greeting".to_owned(),
+                kind: FailureKind::NoGreeting,
+            };
+            watch.ended(Err(silence), RHYTHM, Mono(RHYTHM.timeout), Wall(0));
+            assert_eq!(watch.has_sign_of_life(RHYTHM), counts);
+        }
     }
 
     #[test]

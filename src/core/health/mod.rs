@@ -26,6 +26,7 @@
 //! | `under_way` | the failovers that logins wait for |
 //! | `standby` | when a standby lifts the floor |
 //! | `relapse` | backends that go up and down |
+//! | `renumbering` | the numbers of checks after a reload |
 //! | `recalled` | marks of the state on disk |
 //! | [`rows`] | what an operator is shown |
 //! | [`already_sent`] | what another proxy was told already |
@@ -41,6 +42,7 @@ use homing_wire::health::{DefaultCheck, Line, MarkLine};
 pub use homing_wire::health::{Kind, Mark, Verdict};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
+use renumbering::Renumbering;
 
 pub mod already_sent;
 pub mod candidates;
@@ -60,6 +62,7 @@ mod quorum;
 mod recalled;
 mod rejections;
 mod relapse;
+mod renumbering;
 pub mod rows;
 mod shared_failures;
 mod standby;
@@ -291,13 +294,15 @@ impl Health {
         }
     }
 
-    /// Settings after a reload. Checks that are as they were go on; all others begin again. The driver ignores results
-    /// of probes that a changed check has begun.
+    /// Settings after a reload. Unchanged checks keep their results, and all others begin again. If the checks differ,
+    /// the driver must have [cancelled](Health::cancel_probe) the running probes, since their numbers change.
     pub fn set_policy(&mut self, policy: Policy) {
         if self.policy.checks != policy.checks {
-            self.watches.clear();
-            self.shared_failures = shared_failures::SharedFailures::default();
-            self.rejections = rejections::Rejections::default();
+            let numbers = Renumbering::between(&self.policy.checks, &policy.checks);
+            numbers.apply(&mut self.watches);
+            numbers.apply(&mut self.rejections.checks);
+            self.shared_failures.renumber(&numbers);
+            self.fence.renumber(&numbers);
         }
         if policy.floor < self.policy.floor {
             self.end_boot_times();
@@ -409,7 +414,7 @@ impl Health {
             probe.backend, plan.name
         );
         if !plan.failover {
-            text.push_str(" (failover = false: the backend stays in service)");
+            text.push_str(" (failover = false: this check only alerts)");
         }
         self.steps.push(Step::Say(Level::Warning, text));
     }
@@ -430,6 +435,13 @@ impl Health {
     pub fn not_probed(&mut self, probe: Probe, why: String) {
         if let Some(watch) = self.watches.get_mut(&probe) {
             watch.not_begun(why);
+        }
+    }
+
+    /// The driver has ended a probe without a result. It is repeated at once.
+    pub fn cancel_probe(&mut self, probe: Probe) {
+        if let Some(watch) = self.watches.get_mut(&probe) {
+            watch.cancel();
         }
     }
 

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::floor::{Capacities, of_tag, takes_users};
+use super::renumbering::Renumbering;
 use super::{Backend, Capacity, Decision, Health, Kind, Probe, Step, Verdict, View, Watch};
 use crate::Mono;
 use crate::pairs::PairRole;
@@ -69,6 +70,15 @@ impl SharedFailures {
     /// Whether a check must be left out of what is said of a backend.
     pub(super) fn leaves_out(&self, probe: Probe) -> bool {
         self.discarded.get(&probe) == Some(&Discard::Shared)
+    }
+
+    /// Keeps what is known of the checks that a reload has not changed.
+    pub(super) fn renumber(&mut self, numbers: &Renumbering) {
+        numbers.apply(&mut self.discarded);
+        let old = std::mem::take(&mut self.checks).into_iter();
+        let kept =
+            old.filter_map(|((check, tag), shared)| Some(((numbers.of(check)?, tag), shared)));
+        self.checks.extend(kept);
     }
 
     /// All checks that are left out.

@@ -194,6 +194,12 @@ is_back() {
     on "$proxy2" in_it homing status 2> /dev/null | grep -q "^$1 .* up "
 }
 
+# Whether the first proxy has the backend up, and none of its checks still fails.
+has_recovered() {
+    on "$proxy1" in_it homing status 2> /dev/null |
+        awk -v address="$1" '/fails its checks/ { fails = 1 } $1 == address && / up / { is_up = 1 } END { exit fails || !is_up }'
+}
+
 # Whether each backend has passed it at some proxy. The first probe of one proxy may take 20 s to begin.
 passes_storage_check() {
     for machine in $proxy1 $proxy2 $proxy3; do
@@ -268,7 +274,7 @@ three_proxies_page() {
     on "$((backend1 + backend2 - home))" wait_logged dovecot "user=<ann@example.org>"
     take_until_as_shown "homing status"
     take "start dovecot"
-    wait_for "return of the backend" is_back "$address"
+    wait_for "return of the backend" has_recovered "$address"
     take_at_terminal --all-backends
     compare_output
     wait_for "the storage check" passes_storage_check

@@ -11,7 +11,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::Fence;
 use crate::Mono;
+use crate::health::renumbering::Renumbering;
 use crate::health::{Health, Kind, Probe, Verdict, View, Watch};
 use homing_wire::health::{DelayReason, FenceDelay};
 use homing_wire::identity::BackendId;
@@ -36,6 +38,15 @@ impl BootTime {
         let shared = self.last_shared.get(&probe).unwrap_or(&self.began);
         let ends = self.ends.unwrap_or(now + BOOT_TIME);
         (watch.last_passed < Some(*shared) && now < ends).then_some(ends)
+    }
+}
+
+impl Fence {
+    /// Keeps the boot times through a reload.
+    pub(in crate::health) fn renumber(&mut self, numbers: &Renumbering) {
+        for time in self.boot_times.values_mut() {
+            numbers.apply(&mut time.last_shared);
+        }
     }
 }
 

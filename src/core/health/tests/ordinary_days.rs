@@ -70,6 +70,56 @@ fn a_restart_is_not_fenced_and_a_crash_is() {
 }
 
 #[test]
+fn a_reload_with_another_check_keeps_the_results_and_waits_of_the_rest() {
+    let mut policy = fencing();
+    let added = Plan {
+        name: "lmtp".to_owned(),
+        failover: false,
+        ..policy.checks[0].clone()
+    };
+    policy.checks.insert(0, added);
+    let mut world = tier(3, 4);
+    world.fail_by(1, FailureKind::Refused);
+    world.assert_untouched_for(25);
+    for node in &mut world.nodes {
+        node.health.set_policy(policy.clone());
+        assert_eq!(node.health.verdict(ip(1)).0, Verdict::Failed);
+    }
+    world.assert_untouched_for(4);
+    world.assert_down_after(SOON);
+}
+
+#[test]
+fn a_slow_check_shows_no_old_failure_when_its_backend_returns() {
+    let mut policy = policy();
+    policy.checks.push(Plan {
+        name: "storage".to_owned(),
+        rhythm: Rhythm {
+            interval: 100 * Mono::SECOND,
+            ..RHYTHM
+        },
+        failover: false,
+        ..policy.checks[0].clone()
+    });
+    let mut world = World::new(1, 4, &policy);
+    let failing = |world: &World| {
+        let rows = world.nodes[0].health.rows(world.now);
+        rows.iter().filter(|row| row.is_failing).count()
+    };
+    world.fail(1);
+    for _ in 0..110 {
+        if failing(&world) < 2 {
+            world.run(1);
+        }
+    }
+    world.assert_down_after(SOON);
+    assert_eq!(failing(&world), 2);
+    world.mend(1);
+    world.run(SOON);
+    assert_eq!((world.down(0).len(), failing(&world)), (0, 0));
+}
+
+#[test]
 fn a_frozen_backend_gets_no_delay_nor_a_stopped_one_without_a_fence_command() {
     for (policy, kind) in [
         (fencing(), FailureKind::NoGreeting),
