@@ -91,6 +91,8 @@ pub struct Snapshot {
     pub asks: bool,
     /// Whether the placement rules of the other proxies let this one serve.
     pub rules_gate: RulesGate,
+    /// The placement rules by which this process has last served, for the disk. `None`: it has not served yet.
+    pub served_rules: Option<Arc<[homing_wire::ring::PlacementRule]>>,
     /// Lowest protocol minor version in the ring.
     pub ring_min_version: u32,
     /// Expiry times of users.

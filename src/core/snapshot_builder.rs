@@ -19,6 +19,7 @@ use super::{TagId, Wall};
 use crate::locators::Locators;
 use homing_wire::identity::BackendId;
 use homing_wire::ring::Drain;
+use homing_wire::ring::PlacementRule;
 
 /// What the proxy needs of the settings.
 #[derive(Clone, Debug)]
@@ -69,6 +70,7 @@ pub struct SnapshotBuilder {
     pairs: Pairs,
     /// Tags whose logins wait.
     switching: BTreeSet<Box<[u8]>>,
+    served_rules: Option<Arc<[PlacementRule]>>,
     locators: Locators,
     /// What snapshots show of `backends`; `None`: they have changed since.
     shown: Option<Shown>,
@@ -119,6 +121,7 @@ impl SnapshotBuilder {
             standbys: Standbys::new(),
             pairs: Pairs::new(),
             switching: BTreeSet::new(),
+            served_rules: None,
             locators: Locators::default(),
             shown: None,
             rings: Arc::default(),
@@ -253,6 +256,16 @@ impl SnapshotBuilder {
         self.shown = None;
     }
 
+    /// Sets [`Snapshot::served_rules`]. Returns whether they have changed.
+    pub(super) fn set_served_rules(&mut self, rules: &[PlacementRule]) -> bool {
+        let is_new = self.served_rules.as_deref() != Some(rules);
+        if is_new {
+            self.served_rules = Some(rules.into());
+            self.shown = None;
+        }
+        is_new
+    }
+
     /// Sets the locators. Returns whether they are other ones than before.
     pub(super) fn set_locators(&mut self, locators: Locators) -> bool {
         let is_new = self.locators != locators;
@@ -315,7 +328,9 @@ impl SnapshotBuilder {
 
     /// Replaces the expiry times. Replies to lookups keep the configured time.
     pub(super) fn set_expiry(&mut self, expiry: Expiry) {
-        self.expiry = expiry;
+        if std::mem::replace(&mut self.expiry, expiry) != expiry {
+            self.shown = None;
+        }
     }
 
     /// A snapshot of the present state, with the next generation.
@@ -337,6 +352,7 @@ impl SnapshotBuilder {
             tell: standing.tell,
             asks: standing.asks,
             rules_gate: standing.rules_gate,
+            served_rules: self.served_rules.clone(),
             ring_min_version: standing.min_version,
             expiry: self.expiry(),
             username_hash: Arc::clone(&self.config.username_hash),

@@ -2,7 +2,7 @@
 
 use homing_api::verdict::{
     AliasesInForce, Answer, BackendEvidence, BackendUse, Cause, CheckResult, ProxyEvidence,
-    ProxyWarning, TierEvidence, Verdict, judge,
+    ProxyWarning, Standing, TierEvidence, Verdict, judge,
 };
 use homing_core::Mono;
 use homing_core::availability::{Facts, Ring};
@@ -398,6 +398,42 @@ fn aliases_that_differ_are_a_risk_once_a_rollout_would_be_over() {
     assert_eq!(lasting.answer, Answer::AtRisk);
     let named = format!("proxy {}: the aliases of username_alias_file", proxy(2));
     assert!(lasting.summary.contains(&named), "{}", lasting.summary);
+}
+
+#[test]
+fn more_proxies_that_wait_than_serve_page_after_a_minute() {
+    let why = "recipient_delimiter differs from proxy 192.0.2.1:9090";
+    let verdict = |serving: usize, waits: &[u64]| {
+        let waiting = waits.iter().map(|&seconds| ProxyEvidence {
+            standing: Standing::Draining,
+            awaits_rules: true,
+            awaits_rules_for: Some(seconds),
+            warnings: vec![ProxyWarning {
+                answer: Answer::No,
+                cause: None,
+                text: why.to_owned(),
+                next_command: "homing config show".to_owned(),
+            }],
+            ..ProxyEvidence::default()
+        });
+        let all = vec![ProxyEvidence::default(); serving]
+            .into_iter()
+            .chain(waiting);
+        let tier = TierEvidence {
+            proxies: (0..).map(proxy).zip(all).collect(),
+            ..TierEvidence::default()
+        };
+        judge(&tier, None).unwrap()
+    };
+    assert_eq!(verdict(1, &[3600, 60]).answer, Answer::AtRisk);
+    assert_eq!(verdict(2, &[3600, 3600]).answer, Answer::AtRisk);
+    let paging = verdict(1, &[3600, 61]);
+    assert_eq!(paging.answer, Answer::Partly);
+    let line = paging.summary;
+    assert!(
+        line.contains(why) && line.contains("more proxies wait than serve"),
+        "{line}"
+    );
 }
 
 #[test]

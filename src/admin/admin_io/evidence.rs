@@ -49,9 +49,11 @@ pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
     let listener_faults = outcomes.listener_faults.lock().current(clock::mono());
     let of_listeners = listener_faults.into_iter().map(ProxyWarning::from);
     let delayed_address = outcomes.delayed_logins.lock().worst(clock::mono());
+    let waiting_since = facts.ring.rules.waiting_since;
     let evidence = ProxyEvidence {
         standing: standing(&facts, is_new),
         awaits_rules: facts.ring.rules.obstacle.is_some(),
+        awaits_rules_for: waiting_since.map(|since| clock::mono().duration_since(since).as_secs()),
         is_witness: config.is_witness(),
         has_fencing: facts.ring.fencing.is_some(),
         outcomes: outcomes.rows(clock::mono()),

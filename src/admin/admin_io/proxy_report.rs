@@ -69,6 +69,7 @@ fn state(daemon: &DaemonHandles) -> ProxyState {
         state: state_word(&facts, connections).to_owned(),
         serves_mail: serves_mail(&config),
         serves_dovecot: config.serves_dovecot(),
+        reaches_no_backend: facts.reaches_no_backend,
         connections: connections as u64,
         connection_limit: daemon.mail.host_limits.connection_limit() as u64,
         summary: released::judge(&facts).to_string(),

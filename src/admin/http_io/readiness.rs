@@ -29,13 +29,15 @@ impl App {
         let is_fenced = permit.lapse() == Some(Lapse::Fence);
         let is_waiting = self.daemon.user_table.snapshot().rules_gate == RulesGate::Blocked
             || self.daemon.mail.presence.is_waiting();
+        let is_isolated = self.daemon.health.reaches_no_backend();
         match phase {
             Phase::Starting | Phase::Serving if permit.is_excluded() => Some("refused"),
             Phase::Starting | Phase::Serving if is_waiting => Some("waiting"),
             Phase::Starting => Some("starting"),
             Phase::Stopping => Some("stopping"),
             Phase::Serving if self.daemon.mail.presence.is_open() == Some(false) => Some("left"),
-            Phase::Serving => is_fenced.then_some("fenced"),
+            Phase::Serving if is_fenced => Some("fenced"),
+            Phase::Serving => is_isolated.then_some("isolated"),
         }
     }
 }

@@ -82,7 +82,8 @@ pub struct Status {
     pub mail_sessions: Option<usize>,
     /// Connections of mail clients, with or without a login, some seconds ago at most; null as above.
     pub mail_connections: Option<usize>,
-    /// Why `/readyz` fails: `starting`, `waiting`, `left`, `stopping`, `refused` or `fenced`; null: it succeeds.
+    /// Why `/readyz` fails: `starting`, `waiting`, `left`, `stopping`, `refused`, `fenced` or `isolated`;
+    /// null: it succeeds.
     pub not_ready: Option<&'static str>,
     /// Whether mail clients are accepted; false after `homing proxy drain`; null: there is no listener for them.
     pub mail_accepts: Option<bool>,

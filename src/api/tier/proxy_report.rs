@@ -25,6 +25,9 @@ pub struct ProxyState {
     /// The proxy serves Dovecot's login processes, whose clients and sessions no figure counts. Absent if it does not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub serves_dovecot: bool,
+    /// The proxy reaches no backend while most others do, so it has no room for clients. Absent if it reaches one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reaches_no_backend: bool,
     /// Client connections, with or without a login.
     pub connections: u64,
     /// The proxy's limit on client connections.

@@ -31,9 +31,9 @@ pub(super) fn stop_obstacles(tier: &TierReport, proxy: &ProxySummary) -> Vec<Str
         return obstacles;
     }
     let accepting = others().map(|other| &other.state);
-    let accepting = Vec::from_iter(
-        accepting.filter(|state| state.serves_mail && state.state == ProxyState::SERVING),
-    );
+    let accepting = Vec::from_iter(accepting.filter(|state| {
+        state.serves_mail && state.state == ProxyState::SERVING && !state.reaches_no_backend
+    }));
     let free = accepting
         .iter()
         .map(|state| state.connection_limit.saturating_sub(state.connections));

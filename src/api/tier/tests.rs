@@ -48,6 +48,17 @@ fn obstacles(reports: Vec<ProxyReport>, silent: &[NoAnswer]) -> String {
 }
 
 #[test]
+fn a_proxy_that_reaches_no_backend_has_no_room() {
+    let mut reports = [60, 50, 0].map(|clients| proxy(ProxyState::SERVING, clients));
+    assert_eq!(obstacles(reports.to_vec(), &[]), "");
+    reports[2].state.reaches_no_backend = true;
+    assert_eq!(
+        obstacles(reports.to_vec(), &[]),
+        "it has 60 clients, and the other proxies have room for 50"
+    );
+}
+
+#[test]
 fn a_proxy_may_stop_if_the_rest_has_a_majority_and_room() {
     let serving = |connections| proxy("serving", connections);
     assert_eq!(

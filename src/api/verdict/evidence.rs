@@ -159,6 +159,9 @@ pub struct ProxyEvidence {
     pub standing: Standing,
     /// The proxy waits for other placement rules to end. Older releases could not read another [`Standing`].
     pub awaits_rules: bool,
+    /// For how many seconds it has done so.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub awaits_rules_for: Option<u64>,
     /// The proxy has no listener for mail clients or for Dovecot's processes.
     pub is_witness: bool,
     /// The proxy serves only while it reaches a majority.

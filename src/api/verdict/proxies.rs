@@ -8,6 +8,8 @@ use homing_wire::outcomes::Fault;
 
 /// The largest ring in which each proxy is a neighbour of all others.
 const ALL_NEIGHBOURS: usize = 3;
+/// For this many seconds more proxies may wait for other placement rules than serve, as while a change is rolled out.
+const ROLLOUT_TIME: u64 = 60;
 
 /// The faults of proxies that show without any client.
 pub(super) fn symptoms(tier: &TierEvidence) -> Vec<Symptom<'_>> {
@@ -15,7 +17,7 @@ pub(super) fn symptoms(tier: &TierEvidence) -> Vec<Symptom<'_>> {
     found.extend(stale_voters(tier));
     for (name, evidence) in &tier.proxies {
         found.extend(standing(Place::Proxy(name), evidence, tier));
-        found.extend(own_faults(Place::Proxy(name), evidence, tier.now));
+        found.extend(own_faults(Place::Proxy(name), evidence, tier));
     }
     found.extend(tier.silent().map(|(proxy, since)| Symptom {
         since: Some(since),
@@ -123,13 +125,24 @@ fn standing<'a>(
     }
 }
 
+/// Whether more proxies have long waited for other placement rules than serve. The few then have the load of all.
+fn is_minority_serving(tier: &TierEvidence) -> bool {
+    let waits = tier.proxies.iter();
+    let waits = waits.filter_map(|(_, evidence)| evidence.awaits_rules_for);
+    waits.filter(|&seconds| seconds > ROLLOUT_TIME).count() > tier.accepting()
+}
+
 fn own_faults<'a>(
     place: Place<'a>,
     evidence: &'a ProxyEvidence,
-    now: u64,
-) -> impl Iterator<Item = Symptom<'a>> {
+    tier: &TierEvidence,
+) -> impl Iterator<Item = Symptom<'a>> + use<'a> {
+    let now = tier.now;
+    let is_missed = evidence.awaits_rules && is_minority_serving(tier);
     let worst = if evidence.accepts_clients() {
         Answer::No
+    } else if is_missed {
+        Answer::Partly
     } else {
         Answer::AtRisk
     };
@@ -152,7 +165,11 @@ fn own_faults<'a>(
             place,
             warning.answer.min(worst),
             warning.cause.unwrap_or(Cause::ProxyWarning),
-            "{}",
+            if is_missed && warning.answer == Answer::No {
+                "more proxies wait than serve: {}"
+            } else {
+                "{}"
+            },
             &warning.next_command,
         )
     });

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::AsFd;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -151,6 +152,7 @@ fn policy(config: &Config, checks: &[HealthCheck]) -> Policy {
         slow_start: nanos(config.health_slow_start),
         relapse_wait: nanos(config.health_relapse_wait),
         act: config.health_act,
+        has_clients: !config.is_witness(),
         fence_limit: has_fence_command.then_some(config.health_fence_timeout),
     }
 }
@@ -320,6 +322,7 @@ impl Worker {
         if self.is_idle() {
             self.setup.handle.rows.store(Arc::default());
             self.setup.mail.failovers.store(Arc::default());
+            self.show_isolation(false);
             self.show_quorum();
         }
     }
@@ -387,6 +390,7 @@ impl Worker {
         self.begin_probes();
         self.add_configured_backends();
         self.tend_links();
+        self.health.set_unreached(self.links.unreached());
         let news = self.health.news();
         if self.next_beat <= now || news != self.last_news {
             self.last_news = news;
@@ -408,6 +412,7 @@ impl Worker {
         self.setup.handle.silent.store(Arc::new(silent.collect()));
         let lacking = Arc::new(self.health.proxies_without_fence_command(now));
         self.setup.handle.without_fence_command.store(lacking);
+        self.show_isolation(self.health.reaches_no_backend());
         self.show_quorum();
     }
 
@@ -424,6 +429,11 @@ impl Worker {
             let mail = &self.setup.mail;
             mail.session_probes.begin(backend, &mail.registry);
         }
+    }
+
+    fn show_isolation(&self, is_isolated: bool) {
+        let flag = &self.setup.handle.reaches_no_backend;
+        flag.store(is_isolated, Ordering::Relaxed);
     }
 
     /// After a start the others need a moment to dial this proxy, and that is no fault.
@@ -489,6 +499,7 @@ impl Worker {
                 changed: shown.last_updown_change,
                 role: shown.role,
                 is_dormant: shown.is_dormant,
+                standby_dispute: ring_view.rules.held_down.get(&backend.id).copied(),
                 is_missing_from_dns: self.setup.user_table.backend_dns.is_missing(backend.id),
                 users: users.get(slot).copied().unwrap_or(0),
             };
@@ -554,6 +565,7 @@ impl Worker {
             }
             let failure = Failure {
                 why: without_errno(error),
+                has_connected: false,
                 kind: match error.kind() {
                     io::ErrorKind::ConnectionRefused => FailureKind::Refused,
                     // A full listen queue drops the connection's first packet.

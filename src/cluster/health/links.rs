@@ -77,6 +77,14 @@ pub(super) struct Links {
     pub incoming: BTreeMap<u32, Incoming>,
 }
 
+impl Links {
+    /// The number of other proxies that do not get our votes.
+    pub fn unreached(&self) -> usize {
+        let out = self.out.values();
+        out.filter(|out| out.already_sent.is_none()).count()
+    }
+}
+
 impl Worker {
     /// Somebody has connected.
     pub(super) fn take(&mut self, fd: OwnedFd) {

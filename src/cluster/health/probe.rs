@@ -59,6 +59,7 @@ impl Probing {
         Failure {
             why: self.explain(error),
             kind,
+            has_connected: self.running.upstream.is_connected(),
         }
     }
 

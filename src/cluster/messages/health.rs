@@ -2,6 +2,7 @@
 
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 
@@ -53,6 +54,7 @@ pub struct HealthHandle {
     pub(crate) silent: ArcSwap<Vec<MemberId>>,
     pub(crate) without_fence_command: ArcSwap<Vec<MemberId>>,
     pub(crate) no_quorum: ArcSwapOption<NoQuorum>,
+    pub(crate) reaches_no_backend: AtomicBool,
 }
 
 impl HealthHandle {
@@ -68,6 +70,7 @@ impl HealthHandle {
             silent: ArcSwap::default(),
             without_fence_command: ArcSwap::default(),
             no_quorum: ArcSwapOption::default(),
+            reaches_no_backend: AtomicBool::new(false),
         })
     }
 
@@ -94,6 +97,11 @@ impl HealthHandle {
     /// The votes, if they have been too few for a failover for some seconds.
     pub fn no_quorum(&self) -> Option<NoQuorum> {
         self.no_quorum.load().as_deref().copied()
+    }
+
+    /// Whether this proxy reaches no backend while most others do, as of a moment ago.
+    pub fn reaches_no_backend(&self) -> bool {
+        self.reaches_no_backend.load(Ordering::Relaxed)
     }
 
     /// Who has set which backend's state, as of a moment ago, by address. For the state on disk.

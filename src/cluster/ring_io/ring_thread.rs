@@ -411,7 +411,7 @@ impl<M: Machine> RingIo<M> {
                 self.machine.ring().check_rules(rules, standbys)
             }
             RulesQuestion::Resume => {
-                self.machine.ring().check_resume()?;
+                self.machine.ring_mut().confirm_rules()?;
                 // With fencing logins must be held before the ports open.
                 self.handle(Input::HasLeft(false));
                 Ok(())
@@ -454,6 +454,8 @@ impl<M: Machine> RingIo<M> {
             return;
         };
         match *command {
+            // The ring refuses it. An override would keep the backend down after the settings are corrected.
+            TierCommand::Up(backend) if self.machine.ring().standby_dispute(backend).is_some() => {}
             TierCommand::Up(backend) | TierCommand::Down(backend) => {
                 handle.send(health::Message::Hold(backend))
             }

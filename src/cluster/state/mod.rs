@@ -8,6 +8,7 @@
 //! | `records` | the files of suspensions, bans and failovers |
 //! | `homes` | the file of the home records |
 //! | `appended` | appends to that file, and to the journal of the records |
+//! | `rules` | the file with the placement rules by which the proxy has served |
 //! | `votes` | the file with a named proxy's vote |
 //! | `disk` | whether the files can be written, for the status |
 
@@ -23,6 +24,7 @@ mod disk;
 mod homes;
 mod read;
 mod records;
+mod rules;
 mod state_thread;
 mod votes;
 mod write;
@@ -31,6 +33,7 @@ pub use disk::StateDisk;
 pub use homes::{check_home_records, read_home_records};
 pub use read::{LIMIT, Unread, at_start, read};
 pub use records::{UnreadRecords, read_records};
+pub use rules::read_rules;
 pub use state_thread::{Setup, StateThread};
 pub use votes::{VoteFile, VoteKeeper};
 pub use write::write_to;

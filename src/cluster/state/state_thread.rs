@@ -11,6 +11,7 @@ use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, bounded, unbounded}
 use super::disk::{DiskAccess, StateDisk};
 use super::homes::HomesFile;
 use super::records::RecordsFile;
+use super::rules::write_rules;
 use super::write::write;
 use crate::messages::health::HealthHandle;
 use crate::messages::ring;
@@ -26,6 +27,7 @@ use homing_os::pause::{PauseRequest, Paused, pause};
 use homing_os::store::Store;
 use homing_os::threads::{self, Cpus};
 use homing_user_table::UserTable;
+use homing_wire::ring::PlacementRule;
 use homing_wire::words::counted;
 
 /// How long the end waits for the last file.
@@ -92,6 +94,7 @@ impl StateThread {
             disk: Arc::clone(disk),
             ring,
             homes_file: HomesFile::default(),
+            saved_rules: None,
         };
         let own = mailbox.clone();
         // A thread that is not there needs not know.
@@ -154,6 +157,8 @@ struct Writer {
     ring: Arc<Mailbox<ring::Message>>,
     records_file: RecordsFile,
     homes_file: HomesFile,
+    /// The placement rules that this process has written.
+    saved_rules: Option<Arc<[PlacementRule]>>,
 }
 
 impl Writer {
@@ -197,7 +202,11 @@ impl Writer {
 
     /// Checks the disk. True: it was full or read-only at the last check, and is not now.
     fn has_disk_recovered(&self) -> bool {
-        let error = self.setup.store.check_disk().err();
+        let store = &self.setup.store;
+        let error = self
+            .disk
+            .watch(store, clock::mono(), || store.check_disk())
+            .err();
         let had_failed = self
             .disk
             .note(DiskAccess::Check, &self.setup.store, error.as_ref());
@@ -208,8 +217,21 @@ impl Writer {
     fn save_records(&mut self, again: bool) -> bool {
         // The homes first: a user must not be resumed on disk before the new home is there.
         let snapshot = self.user_table.snapshot();
-        let has_homes = self.save_homes(&snapshot.home_records);
-        self.save_other_records(&snapshot.records, again) && has_homes
+        let (disk, store) = (Arc::clone(&self.disk), self.setup.store.clone());
+        disk.watch(&store, clock::mono(), || {
+            let has_homes = self.save_homes(&snapshot.home_records);
+            let has_records = self.save_other_records(&snapshot.records, again);
+            self.save_rules(snapshot.served_rules.as_ref()) && has_records && has_homes
+        })
+    }
+
+    fn save_rules(&mut self, rules: Option<&Arc<[PlacementRule]>>) -> bool {
+        let Some(rules) = rules.filter(|rules| self.saved_rules.as_ref() != Some(rules)) else {
+            return true;
+        };
+        let saved = write_rules(&self.setup.store, rules);
+        self.saved_rules = saved.is_ok().then(|| Arc::clone(rules));
+        self.report(DiskAccess::WriteRules, ".rules", saved.map(|()| None))
     }
 
     fn save_homes(&mut self, records: &Arc<HomeRecords>) -> bool {
@@ -268,7 +290,10 @@ impl Writer {
         let begun = clock::mono();
         let head = self.setup.head.at(clock::wall());
         let store = &self.setup.store;
-        let written = write(store, &head, &self.user_table, &self.health.marks());
+        let marks = self.health.marks();
+        let written = self.disk.watch(store, begun, || {
+            write(store, &head, &self.user_table, &marks)
+        });
         let had_failed = self
             .disk
             .note(DiskAccess::WriteState, store, written.as_ref().err());

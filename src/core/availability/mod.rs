@@ -143,6 +143,8 @@ pub struct Facts {
     pub fence_command: FenceCommandFacts,
     /// Failed backends cannot be taken down.
     pub no_quorum: Option<NoQuorum>,
+    /// This proxy reaches no backend, while most others do.
+    pub reaches_no_backend: bool,
     /// Backends at which logins through this proxy's mail threads fail at once.
     pub unreachable: Vec<UnreachableBackend>,
     /// What is wrong with the certificates for mail clients.
@@ -171,6 +173,7 @@ impl Facts {
         let ring = tier::own_absence(self).into_iter().chain(ring);
         let unreachable = self.unreachable.iter();
         ring.chain(placement::objection(&self.ring.rules))
+            .chain(self.reaches_no_backend.then(tier::isolation))
             .chain(self.fence_command.objections())
             .chain(self.ring.fencing.as_ref().and_then(unfenced::objection))
             .chain(self.full_backends.iter().cloned())

@@ -34,7 +34,14 @@ pub fn of_standbys(snapshot: &Snapshot, view: Option<&RingView>, checks: &[Row])
         );
         objection(CanLogIn::Partly, &text, RING)
     });
-    of_tags.chain(differs).collect()
+    let held_down = view.iter().flat_map(|view| &view.rules.held_down);
+    let held_down = held_down.map(|(backend, dispute)| {
+        let text = format!(
+            "backend {backend} stays down: {dispute}. Give all proxies the same [[tag]] tables"
+        );
+        objection(CanLogIn::Yes, &text, "homing config show")
+    });
+    held_down.chain(of_tags).chain(differs).collect()
 }
 
 fn of_tag(name: &[u8], id: TagId, snapshot: &Snapshot, checks: &[Row]) -> Option<Objection> {

@@ -20,7 +20,8 @@ impl StateFault {
             kind: ObjectionKind::Hazard,
             everybody: CanLogIn::Yes,
             text: format!(
-                "{STATE_UNSAVED} in {path}: {error}. Suspensions and failovers cannot complete; check that disk"
+                "{STATE_UNSAVED} in {path}: {error}. Suspensions cannot complete, nor failovers without fencing; \
+                 check that disk"
             ),
             look: "",
         }

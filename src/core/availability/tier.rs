@@ -1,4 +1,4 @@
-//! Proxies that have left the tier, and a ring that cannot fail over.
+//! Proxies that have left the tier or reach no backend, and a ring that cannot fail over.
 
 use super::{CanLogIn, Facts, HEALTH, Objection, ObjectionKind, RING, names};
 
@@ -18,11 +18,21 @@ impl NoQuorum {
             kind: ObjectionKind::Hazard,
             everybody: CanLogIn::Partly,
             text: format!(
-                "no quorum for failover: {votes} of {needed} votes; a failed backend stays in service. Check the \
-                 health listeners and health_quorum"
+                "no quorum for failover: {votes} of {needed} votes; this proxy takes no failed backend down. Check \
+                 the health listeners, their firewalls and health_quorum"
             ),
             look: HEALTH,
         }
+    }
+}
+
+pub(super) fn isolation() -> Objection {
+    Objection {
+        kind: ObjectionKind::Hazard,
+        everybody: CanLogIn::Partly,
+        text: "this proxy reaches no backend, while most others do, so its /readyz fails. Check its routes and firewall"
+            .to_owned(),
+        look: HEALTH,
     }
 }
 

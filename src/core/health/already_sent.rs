@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Health, Verdict};
 use crate::Wall;
 use homing_wire::health::{
-    DefaultCheck, FenceDelay, FenceLock, FenceResult, KNOWS_ACTS, KNOWS_CHECKS, KNOWS_DELAYS,
-    KNOWS_FENCE, KNOWS_NOT_ACCEPTING, KNOWS_SESSIONS, Line, MINOR, UserLogins,
+    DefaultCheck, FenceDelay, FenceLock, FenceResult, KNOWS_ACTS, KNOWS_CHECKS, KNOWS_CLIENTS,
+    KNOWS_DELAYS, KNOWS_FENCE, KNOWS_NOT_ACCEPTING, KNOWS_SESSIONS, Line, MINOR, UserLogins,
 };
 use homing_wire::identity::BackendId;
 
@@ -16,6 +16,7 @@ pub struct AlreadySent {
     /// The minor version with which it has greeted.
     minor: u32,
     acts: Option<bool>,
+    has_clients: bool,
     greeted: bool,
     votes: BTreeMap<BackendId, (Verdict, Wall)>,
     alive: BTreeSet<BackendId>,
@@ -86,6 +87,11 @@ impl AlreadySent {
             Line::Acts(acts).write(out);
             self.acts = Some(acts);
         }
+        let has_clients = health.policy().has_clients;
+        if self.minor >= KNOWS_CLIENTS && self.has_clients != has_clients {
+            Line::HasClients(has_clients).write(out);
+            self.has_clients = has_clients;
+        }
         if self.minor >= KNOWS_CHECKS {
             self.say_default_checks(&health.policy().default_checks, out);
         }
@@ -98,7 +104,7 @@ impl AlreadySent {
         }
         let ring = Line::Ring {
             // A proxy that does not know the other line leaves decisions to one that has its place in the ring.
-            joined: view.joined && (knows || acts),
+            joined: health.can_lead(view) && (knows || acts),
             neighbours,
         };
         if self.ring.as_ref() != Some(&ring) {

@@ -23,6 +23,8 @@ pub struct Failure {
     pub why: String,
     /// What the failure says of the backend.
     pub kind: FailureKind,
+    /// The probe has failed after its TCP connection was established.
+    pub has_connected: bool,
 }
 
 /// The kinds of failures that health treats differently.
@@ -69,6 +71,11 @@ impl Rhythm {
         (u64::from(self.fall) + 1) * (self.interval + self.timeout)
     }
 
+    /// The longest time until every proxy has reported the result of a new probe, nanoseconds.
+    pub(super) fn round_time(self) -> u64 {
+        self.interval + self.interval / JITTER_PARTS + self.timeout + Mono::SECOND
+    }
+
     /// The number of results over which the share of failures is taken.
     fn window(self) -> u32 {
         let probes = u32::try_from(SPAN / self.interval.max(1)).unwrap_or(HISTORY);
@@ -95,6 +102,8 @@ pub struct Watch {
     pub error: Option<String>,
     /// Since when all probes have failed; `None`: the last one did not, or there was none.
     pub failing: Option<Mono>,
+    /// Since when no probe has got a connection; `None`: the last one has, or there was none.
+    pub unconnected: Option<Mono>,
     /// The backend is bad for its share of failures, not for those in a row.
     pub by_share: bool,
     /// The kind of the last failure.
@@ -140,6 +149,7 @@ impl Watch {
             against: 0,
             error: None,
             failing: None,
+            unconnected: None,
             by_share: false,
             last_failure: FailureKind::Other,
             last_passed: None,
@@ -319,6 +329,11 @@ impl Watch {
         self.times.add(now.since(self.begun));
         let good = result.is_ok();
         self.failing.take_if(|_| good);
+        let has_connected = result
+            .as_ref()
+            .err()
+            .is_none_or(|failure| failure.has_connected);
+        self.unconnected = self.unconnected.or(Some(now)).filter(|_| !has_connected);
         match &result {
             Err(failure) => self.count_failure(failure, rhythm, now),
             Ok(()) if !self.by_share => self.failures_since_sign = None,
@@ -381,6 +396,7 @@ mod tests {
         Err(Failure {
             why: "refused".to_owned(),
             kind: FailureKind::Other,
+            has_connected: true,
         })
     }
 
@@ -442,6 +458,7 @@ mod tests {
             let silence = Failure {
                 why: "no greeting".to_owned(),
                 kind: FailureKind::NoGreeting,
+                has_connected: true,
             };
             watch.ended(Err(silence), RHYTHM, Mono(RHYTHM.timeout), Wall(0));
             assert_eq!(watch.has_sign_of_life(RHYTHM), counts);

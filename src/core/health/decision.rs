@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::{Capacity, FenceStatus};
+use crate::placement_rules::StandbyDispute;
 use crate::ring::Level;
 use crate::words::counted;
 use homing_wire::ring::MemberId;
@@ -22,6 +23,8 @@ pub enum Obstacle {
     NoQuorum(u32, u32),
     /// Another proxy decides.
     Other(MemberId),
+    /// The proxies differ on whether the backend is a standby.
+    Standby(StandbyDispute),
 }
 
 /// What was decided about a backend.
@@ -83,6 +86,7 @@ impl fmt::Display for Obstacle {
                 )
             }
             Obstacle::Other(id) => write!(f, "proxy {id} decides"),
+            Obstacle::Standby(dispute) => dispute.fmt(f),
         }
     }
 }

@@ -80,7 +80,8 @@ impl Health {
     }
 
     fn explain_down(&self, observed: &Observation<'_>) -> Decision {
-        match self.tier_obstacle() {
+        let dispute = observed.backend.standby_dispute.map(Obstacle::Standby);
+        match dispute.or_else(|| self.tier_obstacle()) {
             _ if !observed.is_checked => Decision::ReturnBlocked(Obstacle::Unchecked),
             _ if observed.vote != Verdict::Good => self
                 .fenced_for(observed.id)
@@ -112,6 +113,8 @@ impl Health {
         });
         Some(match self.decisions.get(&id)? {
             Decision::ManualOverride if !backend.down => RecoveryException::HeldUp,
+            // This proxy may only lack the mark by which health has taken the backend down.
+            Decision::Disabled if self.lacking_quorum(self.now).is_some() => return None,
             Decision::ManualOverride | Decision::Disabled => RecoveryException::HeldDown,
             // The primary runs no mail server until its failback.
             Decision::ReturnBlocked(_) if backend.is_dormant => return None,
@@ -125,7 +128,7 @@ impl Health {
                 match obstacle {
                     Obstacle::OnlyReports | Obstacle::Unchecked => RecoveryException::Passive,
                     Obstacle::Mixed(_) | Obstacle::NoQuorum(..) => RecoveryException::NoQuorum,
-                    Obstacle::NotJoined | Obstacle::Other(_) => return None,
+                    Obstacle::NotJoined | Obstacle::Other(_) | Obstacle::Standby(_) => return None,
                 }
             }
             Decision::Floor(capacity) if capacity.serving + capacity.taken_out <= 1 => {

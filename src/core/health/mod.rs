@@ -20,6 +20,7 @@
 //! | [`weights`] | the weights of a slow start |
 //! | `shared_failures` | checks that fail at too many backends at once |
 //! | `not_accepting` | backends that are full, and keep their sessions |
+//! | `isolation` | a proxy that alone reaches no backend |
 //! | `rejections` | checks whose password or certificate is rejected |
 //! | `probe_budget` | how many sessions the probes of such a backend may cost |
 //! | `flush` | when the users of a backend that is down leave it |
@@ -36,6 +37,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::pairs::PairRole;
+use super::placement_rules::StandbyDispute;
 use super::ring::{Level, Request, TierCommand};
 use super::{Mono, Wall};
 use homing_wire::health::{DefaultCheck, Line, MarkLine};
@@ -53,6 +55,7 @@ mod explain;
 mod fence;
 mod floor;
 mod flush;
+mod isolation;
 pub mod marks;
 mod not_accepting;
 mod observation;
@@ -130,6 +133,8 @@ pub struct Policy {
     pub relapse_wait: u64,
     /// Whether anything is ordered. Else it is only told.
     pub act: bool,
+    /// This proxy is no witness.
+    pub has_clients: bool,
     /// The time limit of the fence command; `None`: this proxy has no such command.
     pub fence_limit: Option<Duration>,
 }
@@ -158,6 +163,8 @@ pub struct Backend {
     pub is_missing_from_dns: bool,
     /// The backend runs no mail server until it is promoted: see [`Health::probes_host_only`].
     pub is_dormant: bool,
+    /// Why the ring would refuse to take the backend up.
+    pub standby_dispute: Option<StandbyDispute>,
 }
 
 /// The state of the ring and its backends, as health sees it.
@@ -239,6 +246,9 @@ pub struct Health {
     wall: Wall,
     watches: BTreeMap<Probe, Watch>,
     votes: Votes,
+    /// The number of other proxies that do not get this one's votes.
+    unreached: usize,
+    isolation: isolation::Isolation,
     marks: Marks,
     recalled: recalled::Recalled,
     /// Counts what the others have not heard about.
@@ -276,6 +286,8 @@ impl Health {
             weight_changes: BTreeMap::new(),
             watches: BTreeMap::new(),
             votes: Votes::default(),
+            unreached: 0,
+            isolation: isolation::Isolation::default(),
             marks: Marks::default(),
             recalled: recalled::Recalled::default(),
             news: 0,
@@ -559,6 +571,7 @@ impl Health {
         self.commands.retain(|backend, _| is_there(*backend));
         self.recheck_enabled(&view);
         self.forget_flushes(&view);
+        self.watch_isolation(&view);
         self.find_shared_failures(&view, now);
         self.grant_boot_times(&view);
         self.log_exhausted_tags(&view);

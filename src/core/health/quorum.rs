@@ -1,10 +1,13 @@
-//! Counts the votes, and elects the proxy that decides: the lowest one that is heard, acts, and has its place in the ring.
+//! Counts the votes, and elects the proxy that decides: the lowest one that is heard, acts, and can lead.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::votes::{Insight, Tally, Voter};
 use super::{Health, Obstacle, Verdict, View};
 use crate::Mono;
 use crate::availability::NoQuorum;
 use homing_wire::identity::BackendId;
+use homing_wire::ring::MemberId;
 
 /// What this proxy may change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,12 +30,31 @@ impl Health {
         }
     }
 
-    /// The votes that are heard, if they are too few for a failover. `None` also where no failover is meant to be:
+    /// Tells to how many other proxies this one has no connection for its votes.
+    pub fn set_unreached(&mut self, proxies: usize) {
+        self.unreached = proxies;
+    }
+
+    /// How many proxies are heard, or get this one's votes if those are fewer. This proxy counts too.
+    fn connected_voters(&self, view: &View, now: Mono) -> u32 {
+        let heard = self.votes.voters(now).count() + 1;
+        let reached = view.proxies.len().saturating_sub(self.unreached).max(1);
+        u32::try_from(heard.min(reached)).unwrap_or(u32::MAX)
+    }
+
+    /// Whether the others should elect this proxy. One behind a firewall may be heard by all, and hear nobody.
+    pub(super) fn can_lead(&self, view: &View) -> bool {
+        view.joined
+            && self.connected_voters(view, self.now) >= self.quorum(view)
+            && !self.reaches_no_backend()
+    }
+
+    /// The votes that are exchanged, if they are too few for a failover. `None` also where no failover is meant to be:
     /// without checks, without `health_act`, and beside Dovecot's directors.
     pub fn lacking_quorum(&self, now: Mono) -> Option<NoQuorum> {
         let view = self.view.as_ref().filter(|it| it.handshaked)?;
         let is_meant = self.acts() && view.neighbours.iter().all(|(_, is_homing)| *is_homing);
-        let votes = u32::try_from(self.votes.voters(now).count() + 1).unwrap_or(u32::MAX);
+        let votes = self.connected_voters(view, now);
         let needed = self.quorum(view);
         (is_meant && votes < needed).then_some(NoQuorum { votes, needed })
     }
@@ -78,7 +100,7 @@ impl Health {
         voters.push(Voter {
             id: view.me,
             acts: self.acts(),
-            joined: view.joined,
+            can_lead: self.can_lead(view),
             knows_fence: true,
             has_fence_command: self.has_fence_command(),
         });
@@ -112,26 +134,34 @@ impl Health {
         if !view.handshaked || self.recalled.is_waiting() {
             return Some(Obstacle::NotJoined);
         }
-        let neighbours = view.neighbours.iter().copied();
-        let mut neighbours = neighbours.chain(self.votes.neighbours(now));
-        // Anyone who stands in the ring without a vote has a neighbour who has one, or nobody votes.
-        let strange = neighbours.find(|(id, homing)| {
-            let votes = *id == view.me || self.votes.has_voted(*id);
-            !homing || !votes
-        });
-        if let Some((id, _)) = strange {
+        if let Some(id) = self.foreign_member(view, now) {
             return Some(Obstacle::Mixed(id));
         }
-        let quorum = self.quorum(view);
-        let have = u32::try_from(voters.len()).unwrap_or(u32::MAX);
+        let (have, quorum) = (self.connected_voters(view, now), self.quorum(view));
         if have < quorum {
             return Some(Obstacle::NoQuorum(have, quorum));
         }
         let first = voters
             .iter()
-            .min_by_key(|voter| (!voter.acts, !voter.joined, voter.id));
+            .min_by_key(|voter| (!voter.acts, !voter.can_lead, voter.id));
         let other = first.filter(|voter| voter.id != view.me);
         other.map(|voter| Obstacle::Other(voter.id))
+    }
+
+    /// A member that is Dovecot's director, or has never voted and may have one behind it. A Homing between two proxies
+    /// that vote has none: only its health port is closed.
+    fn foreign_member(&self, view: &View, now: Mono) -> Option<MemberId> {
+        let mut voting_neighbours = BTreeMap::<_, u32>::new();
+        for neighbours in self.votes.neighbours(now).chain([&view.neighbours[..]]) {
+            for &member in BTreeSet::from_iter(neighbours) {
+                *voting_neighbours.entry(member).or_default() += 1;
+            }
+        }
+        let mut members = voting_neighbours.into_iter();
+        members.find_map(|((id, is_homing), count)| {
+            let is_known = id == view.me || self.votes.has_voted(id) || count > 1;
+            (!is_homing || !is_known).then_some(id)
+        })
     }
 
     /// Whether a backend should be taken down as far as is known here, where a quorum cannot be had.

@@ -62,13 +62,13 @@ impl Observation<'_> {
             }
             (GoingDown, _) => self.cancel_failover(),
 
-            (Down, Good) if self.hold_down == 0 && !self.is_stale_standby => {
+            (Down, Good) if self.hold_down == 0 && !self.must_stay_down() => {
                 self.enter_slow_start()
             }
             (Down, _) if self.is_flush_due => Action::Flush,
             (Down, _) => self.restore_weight(),
 
-            (SlowStart { .. }, _) if self.is_stale_standby => self.enter(self.kind_when_down),
+            (SlowStart { .. }, _) if self.must_stay_down() => self.enter(self.kind_when_down),
             (SlowStart { .. }, Failed | NotAccepting) if is_down => self.enter(self.kind_when_down),
             (SlowStart { .. }, Failed) => self.enter(Kind::Falling),
             (SlowStart { .. }, NotAccepting) if self.may_lose_weight() => self.enter_full(),
@@ -93,6 +93,11 @@ impl Observation<'_> {
             BackendState::SlowStart { .. } if self.mark.weight.is_none() => self.enter_service(),
             _ => self.restore_weight(),
         }
+    }
+
+    /// Whether a rule of pairs keeps the backend down, even if it is good.
+    fn must_stay_down(&self) -> bool {
+        self.is_stale_standby || self.backend.down && self.backend.standby_dispute.is_some()
     }
 
     fn enter(&self, kind: Kind) -> Action {

@@ -36,6 +36,8 @@ struct Peer {
     minor: u32,
     /// Whether the proxy checks and acts; `None`: it has not said.
     acts: Option<bool>,
+    /// The proxy has said that it is no witness.
+    has_clients: bool,
     /// Whether the proxy has a fence command, as it said last on any connection.
     has_fence_command: bool,
     /// The proxy's default checks, until the beat that completes them.
@@ -49,8 +51,8 @@ pub struct Voter {
     pub id: MemberId,
     /// The proxy has checks, and orders what follows from them.
     pub acts: bool,
-    /// The proxy has both neighbours.
-    pub joined: bool,
+    /// The proxy has both neighbours, a quorum, and a route to the backends.
+    pub can_lead: bool,
     /// The proxy's version knows the fence command.
     pub knows_fence: bool,
     /// The proxy acts, and has a fence command.
@@ -157,6 +159,7 @@ impl Votes {
                 peer.neighbours.clone_from(neighbours);
             }
             Line::Acts(acts) => peer.acts = Some(*acts),
+            Line::HasClients(has_clients) => peer.has_clients = *has_clients,
             Line::HasFenceCommand(has_command) => peer.has_fence_command = *has_command,
             Line::Checks => peer.arriving_checks = Some(Vec::new()),
             Line::Check(check) => {
@@ -216,7 +219,7 @@ impl Votes {
         self.fresh(now).map(|(id, peer)| Voter {
             id,
             acts: peer.acts(),
-            joined: peer.joined,
+            can_lead: peer.joined,
             knows_fence: peer.minor >= KNOWS_FENCE,
             has_fence_command: peer.has_fence_command,
         })
@@ -303,10 +306,16 @@ impl Votes {
         })
     }
 
-    /// The neighbours of those whose votes count, and whether they have said that they are Homing.
-    pub fn neighbours(&self, now: Mono) -> impl Iterator<Item = (MemberId, bool)> {
-        self.fresh(now)
-            .flat_map(|(_, peer)| peer.neighbours.iter().copied())
+    /// For each proxy whose votes count: its neighbours, and whether they have said that they are Homing.
+    pub fn neighbours(&self, now: Mono) -> impl Iterator<Item = &[(MemberId, bool)]> {
+        self.fresh(now).map(|(_, peer)| &peer.neighbours[..])
+    }
+
+    /// Whether most of `all` proxies find some backend good, and one of them is no witness.
+    pub fn majority_reaches_backends(&self, all: usize, now: Mono) -> bool {
+        let reaches = |peer: &&Peer| peer.votes.values().any(|vote| *vote == Verdict::Good);
+        let reaching = Vec::from_iter(self.fresh(now).map(|(_, peer)| peer).filter(reaches));
+        2 * reaching.len() > all && reaching.iter().any(|peer| peer.has_clients)
     }
 }
 

@@ -38,6 +38,7 @@ fn lab() -> Snapshot {
         tell: false,
         asks: false,
         rules_gate: Default::default(),
+        served_rules: None,
         ring_min_version: 2,
         expiry: Expiry::new(30),
         username_hash: Arc::new(Template::parse("%Lu", &|_| None).unwrap()),

@@ -6,6 +6,7 @@ use crate::backends::Backends;
 use crate::pairs::{self, PairRole, Standbys};
 use crate::records::Records;
 use crate::user_hash::Template;
+use homing_wire::identity::BackendId;
 use homing_wire::ring::PlacementRule;
 
 /// The setting in the rule of [`of_standbys`].
@@ -54,21 +55,34 @@ pub fn of_translation(pairs: &str) -> u32 {
     crc32fast::hash(&Vec::from_iter(table.into_iter().flat_map(<[u8; 2]>::from)))
 }
 
-/// The `standby` of all tags. Its effect is which backends get no users although they are up. So a standby that is
-/// disabled has none, nor has that of a tag whose failover decides.
-pub(crate) fn of_standbys(
+/// The backends that get no users although they are up. A standby that is disabled is none of them, nor is that of a tag
+/// whose failover decides.
+pub(super) fn idle_backends(
     standbys: &Standbys,
     backends: &Backends,
     records: &Records,
-) -> PlacementRule {
+) -> Vec<BackendId> {
     let pairs = pairs::pairs(standbys, records);
     let idle = backends.iter().filter(|backend| {
         let pair = pairs.get(backends.tag_name(backend.tag));
         !backend.down && !PairRole::serves(pair.map(|pair| pair.role(backend.id)))
     });
-    let mut idle = Vec::from_iter(idle.map(|backend| backend.id.released_text().to_string()));
+    idle.map(|backend| backend.id).collect()
+}
+
+/// The `standby` of all tags. Its effect is the [`idle_backends`]. Its value lists the other standbys first, since a long
+/// one is cut, and the effect does not show those.
+pub(crate) fn of_standbys(
+    standbys: &Standbys,
+    backends: &Backends,
+    records: &Records,
+) -> PlacementRule {
+    let idle = idle_backends(standbys, backends, records);
+    let mut named = Vec::from_iter(standbys.values().map(|standby| standby.backend));
+    named.sort_by_key(|standby| idle.contains(standby));
+    let named = Vec::from_iter(named.iter().map(BackendId::to_string));
+    let mut idle = Vec::from_iter(idle.iter().map(|id| id.released_text().to_string()));
     idle.sort();
-    let named = Vec::from_iter(standbys.values().map(|standby| standby.backend.to_string()));
     PlacementRule {
         effect: crc32fast::hash(idle.join(" ").as_bytes()),
         ..PlacementRule::new(STANDBY, pairs::digest(standbys), &named.join(" "))

@@ -36,6 +36,8 @@ pub enum Reason {
     HasServed,
     /// The proxy waits too, and its rules have won.
     Outnumbers,
+    /// The proxy is this one: it has served by other rules before its start.
+    FileChanged,
 }
 
 /// A proxy whose rules keep this one from serving.
@@ -95,22 +97,40 @@ impl fmt::Display for Difference {
     }
 }
 
+impl Obstacle {
+    fn describe_change(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for change in &self.differences {
+            write!(
+                f,
+                "{} has changed since this proxy last served (\"{}\" now, \"{}\" before), ",
+                change.setting, change.ours, change.theirs
+            )?;
+        }
+        f.write_str(
+            "and too few other proxies have that change. Undo it and run `homing upgrade`, or start the others with \
+             it too. `homing proxy resume` makes this proxy serve without them",
+        )
+    }
+}
+
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for difference in &self.differences {
-            write!(f, "{difference}, ")?;
-        }
-        f.write_str(match self.reason {
+        let reason = match self.reason {
             Reason::Serves => "and that proxy serves. ",
             Reason::Opens => "and that proxy is about to serve. ",
             Reason::NotFenced => "and that proxy is silent but not fenced yet. ",
             Reason::HasServed => "and that proxy has served until a few seconds ago. ",
             Reason::Outnumbers => "and that proxy's rules win among those that wait. ",
-        })?;
+            Reason::FileChanged => return self.describe_change(f),
+        };
+        for difference in &self.differences {
+            write!(f, "{difference}, ")?;
+        }
+        f.write_str(reason)?;
         let is_standby = |difference: &Difference| difference.setting == STANDBY;
         if self.differences.iter().any(is_standby) {
             f.write_str(
-                "A new standby can be added while it is disabled (docs/guides/pairs.md). ",
+                "A new standby can be added while it is disabled and has no users (docs/guides/pairs.md). ",
             )?;
         }
         f.write_str(STEPS)

@@ -10,14 +10,20 @@
 //! | module | what it is about |
 //! |---|---|
 //! | `meaning` | digests by which two ways to write a value are equal |
+//! | `drift` | a proxy that starts with other rules than it has saved |
+//! | `standbys` | a backend that only some proxies take for a standby |
 //! | `messages` | what operators are told |
 
+pub(crate) mod drift;
 pub mod meaning;
 mod messages;
+mod standbys;
 
 use homing_wire::ring::{MemberId, PlacementRule, RulesLine, Stance};
 
 pub use messages::{Difference, Obstacle, Reason, Refusal, RulesEvent};
+pub use standbys::StandbyDispute;
+pub(crate) use standbys::StandbyViews;
 
 /// Which clients a process has listeners for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -197,7 +203,9 @@ pub(crate) fn commoner_rules(
     peers: &[Peer],
 ) -> Option<Obstacle> {
     let effects = |rules: &[PlacementRule]| Vec::from_iter(rules.iter().map(|rule| rule.effect));
-    let votes = |peer: &Peer| peer.stance.is_candidate() && peer.contact != Contact::Leased;
+    let votes = |peer: &Peer| {
+        peer.stance.is_candidate() && peer.contact != Contact::Leased && !peer.is_unconfirmed()
+    };
     let party = |rules: &[PlacementRule]| {
         let wanted = effects(rules);
         let is_member = move |peer: &&Peer| votes(peer) && effects(&peer.rules) == wanted;

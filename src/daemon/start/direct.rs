@@ -225,6 +225,7 @@ fn start_tier(
         before.records = homing_cluster::state::read_records(store).map_err(Refused::config)?;
         before.home_records =
             homing_cluster::state::read_home_records(store).map_err(Refused::config)?;
+        before.rules = homing_cluster::state::read_rules(store);
     }
     let vote_file = ring::open_vote_file(settings, &mut before);
     let ring = ring::build(settings, before)?;

@@ -18,7 +18,7 @@ use homing_core::{Mono, Wall};
 use homing_os::{clock, known_names, random};
 use homing_wire::identity::BackendId;
 use homing_wire::named_member::SavedMember;
-use homing_wire::ring::{Drain, MemberId, SavedVotes};
+use homing_wire::ring::{Drain, MemberId, PlacementRule, SavedVotes};
 
 /// Whom a proxy without others takes itself for; nobody can connect to port 0.
 const NOBODY: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -36,6 +36,8 @@ pub struct SavedRing {
     pub records: Records,
     /// The homes that Homing had changed.
     pub home_records: HomeRecords,
+    /// The placement rules by which the proxy had served.
+    pub rules: Vec<PlacementRule>,
     /// The named proxies, with their last addresses.
     pub members: Vec<SavedMember>,
     /// A named proxy's vote, and the voters.
@@ -102,6 +104,7 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
         ring.enable_fencing();
     }
     ring.enable_rules(settings.placement_rules());
+    ring.recall_rules(before.rules);
     if let Some(votes) = before.votes {
         ring.recall_votes(votes);
     }

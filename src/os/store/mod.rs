@@ -43,6 +43,8 @@ impl FileKind {
     pub const HOMES: FileKind = FileKind::new("homes", 0o600);
     /// Never replaced, so that its [identity](files::FileIdentity) tells the homes from a backup of them.
     pub const HOMES_STAMP: FileKind = FileKind::new("homes-stamp", 0o600);
+    /// The placement rules by which the proxy has last served.
+    pub const RULES: FileKind = FileKind::new("rules", 0o600);
     /// A named proxy's vote, and the process that holds it.
     pub const VOTES: FileKind = FileKind::new("votes", 0o600);
     /// Locked by each process that uses the votes. Never replaced, so that its identity tells them from a copy.

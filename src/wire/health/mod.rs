@@ -46,6 +46,8 @@ pub const KNOWS_NOT_ACCEPTING: u32 = 4;
 pub const KNOWS_SESSIONS: u32 = 5;
 /// Minor version from which on a proxy knows [`Line::Logins`] and [`Line::FenceDelay`].
 pub const KNOWS_DELAYS: u32 = 6;
+/// Minor version from which on a proxy knows [`Line::HasClients`].
+pub const KNOWS_CLIENTS: u32 = 6;
 /// Most bytes of a line, LF included.
 pub const MAX_LINE: usize = 1024;
 /// Most bytes of an error's text; the rest is cut off.
@@ -162,13 +164,15 @@ pub enum Line {
     Mark(MarkLine),
     /// Where the sender stands in the proxy ring.
     Ring {
-        /// The sender has both neighbours, or there are no others.
+        /// The sender can be the leader: it has its place in the ring, a quorum, and a route to the backends.
         joined: bool,
         /// The sender's neighbours, and whether they have said that they are Homing: [`MAX_NEIGHBOURS`] at most.
         neighbours: Vec<(MemberId, bool)>,
     },
     /// The sender has checks, and orders what follows from them; for those that have greeted with [`KNOWS_ACTS`].
     Acts(bool),
+    /// Whether the sender has listeners for clients. A witness has none.
+    HasClients(bool),
     /// Whether the sender acts and has a fence command; for those that have greeted with [`KNOWS_FENCE`].
     HasFenceCommand(bool),
     /// Which proxy may run the fence command.
@@ -274,6 +278,10 @@ impl Line {
                 out.extend_from_slice(b"ACTS");
                 push(u64::from(*acts), out);
             }
+            Line::HasClients(has_clients) => {
+                out.extend_from_slice(b"CLIENTS");
+                push(u64::from(*has_clients), out);
+            }
             Line::HasFenceCommand(has_command) => {
                 out.extend_from_slice(b"FENCE-COMMAND");
                 push(u64::from(*has_command), out);
@@ -333,6 +341,7 @@ impl Line {
             "MARK" => Line::Mark(fields.mark()?),
             "RING" => fields.ring()?,
             "ACTS" => Line::Acts(fields.flag()?),
+            "CLIENTS" => Line::HasClients(fields.flag()?),
             "FENCE-COMMAND" => Line::HasFenceCommand(fields.flag()?),
             "FENCE-LOCK" => Line::FenceLock(FenceLock::read(&mut fields)?),
             "FENCE-RESULT" => Line::FenceResult(FenceResult::read(&mut fields)?),
@@ -356,7 +365,8 @@ impl Line {
     }
 }
 
-const WORDS: [&str; 17] = [
+const WORDS: [&str; 18] = [
+    "CLIENTS",
     "LOGINS",
     "FENCE-DELAY",
     "HOMING-HEALTH",

@@ -127,6 +127,7 @@ fn any_line() -> impl Strategy<Value = Line> {
         (any::<bool>(), neighbours)
             .prop_map(|(joined, neighbours)| Line::Ring { joined, neighbours }),
         any::<bool>().prop_map(Line::Acts),
+        any::<bool>().prop_map(Line::HasClients),
         any_fence_line(),
         any_check_line(),
         any::<u64>().prop_map(Line::Beat),
@@ -163,6 +164,7 @@ fn the_lines_of_the_page() {
     let hello = Line::Hello { minor: MINOR, me };
     assert_eq!(bytes(&hello), "HOMING-HEALTH\t1\t6\t10.1.0.2\t9090\n");
     assert_eq!(bytes(&Line::Acts(true)), "ACTS\t1\n");
+    assert_eq!(bytes(&Line::HasClients(true)), "CLIENTS\t1\n");
     let mark = MarkLine {
         backend: [10, 2, 0, 11].into(),
         version: 7,

@@ -21,7 +21,7 @@ pub struct PlacementRule {
     pub meaning: u32,
     /// A digest of what the value does at present. It equals `meaning` unless that depends on the backends.
     pub effect: u32,
-    /// The value for messages, without control characters. It decides nothing.
+    /// The value for messages, without control characters. Only that of `standby` decides anything.
     pub value: String,
 }
 
@@ -76,6 +76,11 @@ impl PlacementRule {
             effect: meaning,
             value,
         }
+    }
+
+    /// Whether [`PlacementRule::new`] has shortened the value.
+    pub fn is_cut(&self) -> bool {
+        self.value.ends_with("...")
     }
 }
 

@@ -27,6 +27,7 @@ static SNAPSHOT: LazyLock<Snapshot> = LazyLock::new(|| Snapshot {
     tell: false,
     asks: false,
     rules_gate: Default::default(),
+    served_rules: None,
     ring_min_version: 2,
     expiry: Expiry::new(900),
     username_hash: Arc::new(Template::parse("%Lu", &|_| None).expect("a valid template")),

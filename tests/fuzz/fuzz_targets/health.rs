@@ -22,6 +22,7 @@ fuzz_target!(|data: &[u8]| {
         slow_start: 0,
         relapse_wait: 0,
         act: true,
+        has_clients: true,
         fence_limit: None,
     });
     let from = MemberId::new([10, 0, 0, 1].into(), 9090);

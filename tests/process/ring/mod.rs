@@ -9,5 +9,6 @@ pub mod placement;
 pub mod queries;
 pub mod removal;
 pub mod rules;
+pub mod sick_proxy;
 pub mod standstill;
 pub mod two_sites;

@@ -8,7 +8,7 @@ use std::net::{SocketAddr, TcpStream};
 use homing_kit::imap_backend::Backend;
 use homing_kit::manual::block;
 use homing_kit::standalone::line::Line;
-use homing_kit::standalone::{SOON, Site, wait_until};
+use homing_kit::standalone::{Homing, SOON, Site, wait_until};
 use homing_kit::tier::{Proxy, RING_PORT, Tier};
 use homing_settings::table::{Reload, Spec, TABLE};
 
@@ -286,6 +286,43 @@ fn a_proxy_that_starts_with_other_rules_waits_until_the_last_session_has_ended()
 }
 
 #[test]
+fn a_refused_file_that_boots_first_waits_for_the_others_or_for_an_operator() {
+    let mut tier = Tier::builder()
+        .proxies(3)
+        .imap_backends(3)
+        .set_path("state_path", "state")
+        .start();
+    wait_until("its rules are saved", || {
+        tier.proxies[0].site.path("state.rules").exists()
+    });
+    // Also by a proxy that starts into a running ring.
+    fs::write(tier.proxies[0].site.path("state.rules"), "").unwrap();
+    tier.proxies[0].start_again();
+    wait_until("its rules are saved again", || {
+        fs::read_to_string(tier.proxies[0].site.path("state.rules"))
+            .is_ok_and(|text| text.contains(DOMAIN))
+    });
+    write(&mut tier.proxies[0].site, DOMAIN, "example.org");
+    refusal(&tier, 0, &["reload"]);
+    let boot_first = |tier: &mut Tier| {
+        tier.proxies[1..].iter_mut().for_each(Homing::kill);
+        tier.proxies[0].start_again();
+        tier.proxies[0].wait_log("auth_default_domain has changed since this proxy last served");
+        wait_until("its port is closed", || {
+            TcpStream::connect(tier.imap(0)).is_err()
+        });
+    };
+    boot_first(&mut tier);
+    tier.proxies[1..].iter_mut().for_each(Homing::start_again);
+    assert_eq!(Users::new("").served_at(&tier), [1, 2]);
+    assert!(refusal(&tier, 0, &["proxy", "resume"]).contains("that proxy serves"));
+
+    boot_first(&mut tier);
+    tier.answer(0, &["proxy", "resume"]);
+    wait_until("it opens", || TcpStream::connect(tier.imap(0)).is_ok());
+}
+
+#[test]
 fn a_proxy_that_waits_with_a_shorter_expiry_passes_all_users_on() {
     let mut tier = Tier::builder().proxies(3).imap_backends(2).start();
     tier.answer(0, &["backend", "weight", &tier.backend(1), "0"]);
@@ -331,7 +368,16 @@ fn a_standby_is_refused_only_if_another_backend_would_serve() {
     write_standby(&mut tier, 1);
     assert!(refusal(&tier, 0, &["reload"]).contains("standby differs"));
     tier.answer(0, &["backend", "disable", &tier.backend(1)]);
+    tier.answer(0, &["reload"]);
+    let lacking = format!("proxy {} would give it users", tier.proxy(1));
+    tier.wait_status(&lacking);
+    for proxy in 0..2 {
+        assert!(refusal(&tier, proxy, &["backend", "enable", &tier.backend(1)]).contains(&lacking));
+    }
     reload_all(&tier);
+    wait_until("proxy 0 knows of the reload", || {
+        !tier.answer(0, &["status"]).contains(&lacking)
+    });
     tier.answer(0, &["backend", "enable", &tier.backend(1)]);
 
     write_standby(&mut tier, 0);
@@ -339,7 +385,14 @@ fn a_standby_is_refused_only_if_another_backend_would_serve() {
     tier.answer(0, &["failover", "pair", "--force"]);
     let mut users = Users::new("");
     assert_eq!(users.served_at(&tier), [0, 1]);
-    reload_all(&tier);
+    tier.answer(0, &["reload"]);
+    assert!(refusal(&tier, 0, &["failback", "pair"]).contains("would give it users"));
+    tier.answer(1, &["reload"]);
+    wait_until("proxy 0 knows of the reload", || {
+        !tier
+            .answer(0, &["status"])
+            .contains("other standby settings")
+    });
     tier.answer(0, &["failback", "pair"]);
     assert_eq!(users.served_at(&tier), [0, 1]);
     assert_eq!(users.sessions.len(), 2 * 2 * USERS, "none has ended");

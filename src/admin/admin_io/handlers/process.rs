@@ -10,6 +10,7 @@ use homing_api::process::{ProcessStatus, Reload, ShowProcess, Upgrade};
 use homing_api::requests::{ApiError, Completed, Handle, Handled, Join, Leave};
 use homing_api::sandbox::{Sandbox, SandboxLayer, ShowSandbox};
 use homing_cluster::messages::ring::{Message, RulesQuestion};
+use homing_core::placement_rules::RulesGate;
 use homing_core::ring::Input;
 use homing_os::{known_names, sandbox};
 use homing_wire::admin::{Presence, Reply};
@@ -22,12 +23,17 @@ impl Handle<Leave> for Handlers<'_> {
 
 impl Handle<Join> for Handlers<'_> {
     fn handle(&self, _: Join) -> Handled<Completed> {
-        if self.daemon.mail.presence.is_open().is_some()
+        let has_listeners = self.daemon.mail.presence.is_open().is_some();
+        let is_waiting = self.daemon.user_table.snapshot().rules_gate == RulesGate::Blocked;
+        if (has_listeners || is_waiting)
             && let Err(error) = RulesQuestion::Resume.ask(&self.daemon.ring)
         {
             // A busy ring thread may still count the proxy as resumed.
             self.tell_ring();
             return Err(ApiError::TryAgain(error.to_string()));
+        }
+        if is_waiting && !has_listeners {
+            return Ok(Outcome::Reply(Completed::Done));
         }
         self.change_listeners(Presence::Join)
     }

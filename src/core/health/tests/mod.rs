@@ -24,6 +24,7 @@ mod full;
 mod ordinary_days;
 mod partly;
 mod settings;
+mod sick_proxy;
 mod standby;
 mod together;
 mod under_way;
@@ -58,6 +59,7 @@ fn policy() -> Policy {
         slow_start: 0,
         relapse_wait: 0,
         act: true,
+        has_clients: true,
         fence_limit: None,
     }
 }
@@ -75,6 +77,8 @@ struct Node {
     list: BTreeMap<BackendId, Backend>,
     /// Backends that its probes cannot reach.
     blind: BTreeSet<BackendId>,
+    /// Backends to which its probes get no connection.
+    unrouted: BTreeSet<BackendId>,
     /// How the probes of a backend fail, where that matters.
     kinds: BTreeMap<BackendId, FailureKind>,
     logins: BTreeMap<BackendId, UserLogins>,
@@ -123,6 +127,7 @@ impl World {
             .map(|n| {
                 let backend = Backend {
                     is_dormant: false,
+                    standby_dispute: None,
                     tag: Vec::new(),
                     weight: 100,
                     down: false,
@@ -140,6 +145,7 @@ impl World {
             health: Health::new(policy.clone()),
             list: list.clone(),
             blind: BTreeSet::new(),
+            unrouted: BTreeSet::new(),
             kinds: BTreeMap::new(),
             logins: BTreeMap::new(),
             recovered: Vec::new(),
@@ -227,6 +233,8 @@ impl World {
         };
         self.random = self.random.wrapping_add(0x9e37_79b9);
         let node = &mut self.nodes[at];
+        let cut = self.cut_links.iter().filter(|(from, _)| *from == at);
+        node.health.set_unreached(cut.count());
         if let Some(result) = self.commands.result(at, now) {
             node.health.fence_ended(result, now);
         }
@@ -236,6 +244,7 @@ impl World {
         for probe in node.health.due(100, &mut next, now) {
             let part = node.partly.get(&probe.backend).copied().unwrap_or(0);
             let fails = node.blind.contains(&probe.backend)
+                || node.unrouted.contains(&probe.backend)
                 || next() % 100 < part
                 || node.no_login && probe.check == 1;
             let lacks_greeting =
@@ -244,6 +253,7 @@ impl World {
             let result = match fails || lacks_greeting {
                 true => Err(Failure {
                     why,
+                    has_connected: !node.unrouted.contains(&probe.backend),
                     kind: if lacks_greeting {
                         FailureKind::NoGreeting
                     } else {

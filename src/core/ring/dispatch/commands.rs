@@ -94,10 +94,12 @@ impl Ring {
             }
             Request::ResetUsers { backend, max } => self.begin_flush(ticket, *backend, *max, None),
             Request::Graceful(command) => self.begin_graceful(ticket, command, table),
-            Request::Failback(tag) => {
-                self.failovers
-                    .fail_back(ticket, tag, &mut self.records, &mut self.tier)
-            }
+            Request::Failback(tag) => match self.check_failback(tag) {
+                Ok(()) => self
+                    .failovers
+                    .fail_back(ticket, tag, &mut self.records, &mut self.tier),
+                Err(error) => Err(error.into()),
+            },
             Request::Failover(request) => self.failovers.fail_over_by_command(
                 ticket,
                 request,
@@ -171,6 +173,7 @@ impl Ring {
         by: Asker,
         table: &mut T,
     ) -> Result<(), CommandError> {
+        self.check_standby(tier_command)?;
         let tier = &mut self.tier;
         match tier_command {
             TierCommand::SetBackend {
@@ -219,7 +222,9 @@ impl Ring {
                 set_weight(command, tier)
             }
             TierCommand::Discover { names, tag } => {
-                discover(names, tag, tier);
+                let mut names = names.clone();
+                names.retain(|name| self.standby_dispute(BackendId::of_name(name)).is_none());
+                discover(&names, tag, &mut self.tier);
                 Ok(())
             }
             TierCommand::Up(ip) => set_down(*ip, false, by, tier),

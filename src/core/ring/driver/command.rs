@@ -8,6 +8,7 @@ use thiserror::Error;
 
 use crate::UserHash;
 use crate::backends::BackendError;
+use crate::placement_rules::StandbyDispute;
 use homing_wire::admin::MAX_WEIGHT;
 use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
@@ -173,6 +174,11 @@ pub enum CommandError {
         "the tag of backend {0} has failed over to its standby: `homing failback TAG` switches the whole tag back"
     )]
     HasFailedOver(BackendId),
+    /// Both sides of a pair would have users.
+    #[error(
+        "backend {0} cannot go into service: {1}. Give all proxies the same [[tag]] tables first"
+    )]
+    DisputedStandby(BackendId, StandbyDispute),
     /// There is no drain of this backend.
     #[error("backend {0} is not being drained")]
     NotDraining(BackendId),

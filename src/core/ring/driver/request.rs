@@ -10,6 +10,7 @@ use super::event::Asker;
 use crate::UserHash;
 use crate::home_records::{HomeChange, HomeRecordError};
 use crate::homes::Unsupported;
+use crate::placement_rules::StandbyDispute;
 use crate::records::{RecordChange, RecordError};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
@@ -156,6 +157,11 @@ pub enum FailbackError {
          backend disable` run `homing backend enable`"
     )]
     NoPrimary,
+    /// Both sides would have users.
+    #[error(
+        "the proxies differ on backend {0}: {1}. Give all proxies the same [[tag]] tables first"
+    )]
+    DisputedStandby(BackendId, StandbyDispute),
     /// Some proxy could not keep the change.
     #[error("{0}")]
     Unsupported(Unsupported),

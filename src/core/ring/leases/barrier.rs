@@ -21,6 +21,8 @@ pub(crate) struct Situation {
     pub has_nobody_to_ask: bool,
     /// There is nobody to ask, and this proxy's sessions have ended.
     is_done_alone: bool,
+    /// A proxy that starts serves only beside a majority, and so learns what that has saved.
+    pub has_fencing: bool,
     is_synced: bool,
     /// Without fencing `move_timeout` ends the wait, as it ends a move.
     limit: Option<Duration>,
@@ -36,6 +38,7 @@ impl Situation {
         Situation {
             has_nobody_to_ask,
             is_done_alone: has_nobody_to_ask && have_sessions_ended(),
+            has_fencing: tier.has_fencing(),
             is_synced,
             limit: is_unfenced.then(|| tier.limits().move_limit),
             now: tier.now().mono,
@@ -124,6 +127,11 @@ impl Barrier {
         mesh.listed().filter(is_missing).collect()
     }
 
+    /// Whether most listed proxies have confirmed the change. Any later majority then has one of them.
+    pub fn has_majority(&self, mesh: &Mesh) -> bool {
+        2 * count_listed(&self.confirmed, mesh) > mesh.listed().count()
+    }
+
     /// Turns a join into a switch if the roll call reports one. The others may restart, and forget their own wait.
     pub fn adopt_switch(&mut self, outcome: &RollOutcome) {
         if outcome.call.flags.switching && !self.is_clear {
@@ -182,10 +190,9 @@ impl Barrier {
         let flags = outcome.call.flags;
         let names_nobody = outcome.call.ending.is_empty();
         let have_all_confirmed = self.collect_confirmations(outcome);
-        // A proxy that cannot write its disk never confirms. Any later majority has one that has.
+        // A proxy that cannot write its disk never confirms.
         let is_late = outcome.home.duration_since(self.begun()) >= mesh.limits().move_limit;
-        let is_most = 2 * count_listed(&self.confirmed, mesh) > mesh.listed().count();
-        let is_confirmed = have_all_confirmed || is_late && is_most && names_nobody;
+        let is_confirmed = have_all_confirmed || is_late && self.has_majority(mesh) && names_nobody;
         let is_safe = !renewal.has_fencing || renewal.has_passed_all && !flags.ending_others;
         let is_silent = is_confirmed && names_nobody && self.countdown.is_over(renewal.writers);
         match self.rule {

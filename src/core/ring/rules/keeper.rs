@@ -4,23 +4,26 @@
 //! travel ahead of roll calls, and any two majorities share a proxy. So of two proxies that open by different rules, at
 //! least one learns of the other in time. Without fencing a proxy goes by what its ring has told it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::older;
 use super::peers::PeerRules;
+use super::standbys;
 use crate::Mono;
+use crate::placement_rules::drift;
 use crate::placement_rules::meaning::STANDBY;
 use crate::placement_rules::{
-    ConfiguredRules, Contact, Difference, Obstacle, Peer, Refusal, RulesEvent, RulesGate, Service,
-    any_obstacle, changed, commoner_rules, differ, longest_expiry, may_hide_rules, no_clients,
-    serving_obstacle, unshared,
+    ConfiguredRules, Contact, Difference, Obstacle, Peer, Reason, Refusal, RulesEvent, RulesGate,
+    Service, StandbyDispute, any_obstacle, changed, commoner_rules, differ, longest_expiry,
+    may_hide_rules, no_clients, serving_obstacle, unshared,
 };
-use crate::ring::driver::{ConnId, Event, LocalProxy};
+use crate::ring::driver::{ConnId, Event, LocalProxy, Table};
 use crate::ring::leases::{LOOK, MARGIN, RollOutcome};
 use crate::ring::tier::TierState;
 use crate::ring::timers::Timer;
 use crate::stamp::FineStamp;
+use homing_wire::identity::BackendId;
 use homing_wire::ring::{Command, MemberId, PlacementRule, RulesLine, Stance};
 
 /// How often a proxy repeats its line while rules differ.
@@ -33,14 +36,20 @@ const FIRST_NUMBERS: u64 = 1 << 19;
 pub struct RulesStatus {
     /// Why this proxy does not begin to serve.
     pub obstacle: Option<Obstacle>,
+    /// Since when there is an obstacle.
+    pub waiting_since: Option<Mono>,
     /// The differences by which a user can be on two backends now.
     pub differences: Vec<Difference>,
+    /// The backends that must stay down, because only some proxies take them for a standby.
+    pub held_down: BTreeMap<BackendId, StandbyDispute>,
 }
 
 /// Keeps this proxy from beginning to serve by other rules than the others.
 #[derive(Debug)]
 pub(crate) struct RulesKeeper {
     configured: ConfiguredRules,
+    /// The rules by which this proxy has served before its start. Empty once its present ones are confirmed.
+    saved: Vec<PlacementRule>,
     /// Our latest line.
     own: RulesLine,
     announced: Mono,
@@ -79,6 +88,7 @@ impl RulesKeeper {
                 rules: tier.rules_of(&configured, tier.standbys()),
             },
             configured,
+            saved: Vec::new(),
             announced: now.mono,
             first_roll_call: 0,
             changing: Vec::new(),
@@ -92,6 +102,11 @@ impl RulesKeeper {
         };
         tier.set_rules_gate(keeper.gate(tier));
         keeper
+    }
+
+    /// Takes the rules by which this proxy has served before its start.
+    pub fn recall(&mut self, saved: Vec<PlacementRule>) {
+        self.saved = saved;
     }
 
     pub fn status(&self) -> &RulesStatus {
@@ -118,13 +133,23 @@ impl RulesKeeper {
                 self.take(line, tier);
             }
         }
+        if self.own.stance.serves() {
+            self.saved.clear();
+        }
         self.configure(self.configured.clone(), tier);
     }
 
     /// Takes the rules of a reload or an upgrade, whether or not [`RulesKeeper::check_change`] has passed them.
     pub fn configure(&mut self, configured: ConfiguredRules, tier: &mut TierState) {
         let rules = tier.rules_of(&configured, tier.standbys());
-        let new = unshared(&changed(&self.own.rules, &rules), &self.peers(tier));
+        let mut new = unshared(&changed(&self.own.rules, &rules), &self.peers(tier));
+        // Another proxy may be taking the standby up at this moment, which would give the change an effect.
+        let is_other_standby = |rule: &&PlacementRule| {
+            let mut old = self.own.rules.iter();
+            rule.setting == STANDBY
+                && old.any(|old| old.setting == STANDBY && old.meaning != rule.meaning)
+        };
+        new.extend(rules.iter().filter(is_other_standby).cloned());
         let stance = match (self.own.stance, configured.service) {
             (_, Service::Witness) => Stance::Uninvolved,
             (Stance::Uninvolved, _) | (Stance::Drained, Service::Lookups) => Stance::Opening,
@@ -160,8 +185,9 @@ impl RulesKeeper {
         Ok(())
     }
 
-    /// Whether this proxy may accept clients again. After a lesser obstacle it waits, and opens by itself.
-    pub fn check_resume(&self, tier: &TierState) -> Result<(), Refusal> {
+    /// An operator wants this proxy to accept clients, which confirms its rules. After a lesser obstacle it waits, and
+    /// opens by itself.
+    pub fn resume(&mut self, tier: &TierState) -> Result<(), Refusal> {
         let peers = self.peers(tier);
         match serving_obstacle(&unshared(&self.own.rules, &peers), &peers) {
             Some(obstacle)
@@ -169,8 +195,23 @@ impl RulesKeeper {
             {
                 Err(Refusal::Differs(obstacle))
             }
-            _ => Ok(()),
+            _ => {
+                self.saved.clear();
+                Ok(())
+            }
         }
+    }
+
+    /// The other proxies that are not known to have gone, and this one.
+    pub fn all_proxies(&self, tier: &TierState) -> Vec<Peer> {
+        let mut proxies = self.peers(tier);
+        proxies.push(Peer {
+            proxy: self.own.proxy,
+            stance: self.own.stance,
+            contact: Contact::Heard,
+            rules: self.own.rules.clone(),
+        });
+        proxies
     }
 
     /// Handles a received RULES line.
@@ -245,25 +286,51 @@ impl RulesKeeper {
     pub fn review(
         &mut self,
         drained: BTreeSet<MemberId>,
-        proxy: &impl LocalProxy,
         tier: &mut TierState,
+        table: &mut impl Table,
     ) {
         self.drained = drained;
-        let rules = tier.rules_of(&self.configured, tier.standbys());
-        self.set_line(self.local_stance(proxy, tier), rules, tier);
+        let stance = self.local_stance(table.proxy(), tier);
+        let drift = self.drift(tier).filter(|_| stance.is_candidate());
+        let mut rules = tier.rules_of(&self.configured, tier.standbys());
+        standbys::show_remaining_users(&mut rules, self.all_proxies(tier), tier, table);
+        rules.extend(drift.as_ref().map(|_| drift::unconfirmed()));
+        self.set_line(
+            drift.as_ref().map_or(stance, |_| Stance::Waiting),
+            rules,
+            tier,
+        );
         self.outbid(tier);
         self.others.watch(&self.own.rules, tier);
         let peers = self.peers(tier);
         let obstacle = match self.own.stance {
+            _ if drift.is_some() => serving_obstacle(&self.own.rules, &peers).or(drift),
             Stance::Waiting | Stance::Opening => self.try_to_open(&peers, tier),
             Stance::Changing => self.try_to_change(&peers, tier),
             _ => None,
         };
+        if self.own.stance == Stance::Serving {
+            self.saved.clear();
+            tier.set_served_rules(&self.configured.rules);
+        }
         self.report(obstacle, &peers, tier);
         self.follow_expiry(&peers, tier);
         tier.set_rules_gate(self.gate(tier));
         self.repeat_and_plan(&peers, tier);
         self.reviewed = Some(tier.snapshot().generation);
+    }
+
+    /// How this proxy's rules differ from its saved ones, until the tier has confirmed them.
+    fn drift(&mut self, tier: &TierState) -> Option<Obstacle> {
+        let own = &self.configured.rules;
+        let obstacle = drift::drift(self.own.proxy, own, &self.saved)?;
+        let peers = self.peers(tier);
+        let listed = Vec::from_iter(peers.iter().filter(|peer| tier.mesh.is_listed(peer.proxy)));
+        if drift::is_confirmed(&obstacle, own, &listed, tier.mesh.listed().count()) {
+            self.saved.clear();
+            return None;
+        }
+        Some(obstacle)
     }
 
     /// What a drain, a resume or the loss of the lease makes of the stance.
@@ -321,7 +388,11 @@ impl RulesKeeper {
 
     /// The change has passed its check, so only a proxy that has opened at the same moment is in its way.
     fn try_to_change(&mut self, peers: &[Peer], tier: &mut TierState) -> Option<Obstacle> {
-        let new = unshared(&self.changing, peers);
+        // The effect of `standby` may have changed since.
+        let mut changing = self.own.rules.clone();
+        changing.retain(|rule| self.changing.iter().any(|new| new.setting == rule.setting));
+        let heard = peers.iter().filter(|peer| peer.contact == Contact::Heard);
+        let new = unshared(&changing, heard);
         if !self.is_informed(&new, tier) {
             return None;
         }
@@ -430,7 +501,12 @@ impl RulesKeeper {
         let differences = Vec::from_iter(differences);
         // The wait goes on while the roll call behind the last obstacle is on its way.
         let earlier = self.status.obstacle.take();
-        let obstacle = obstacle.or(earlier.clone().filter(|_| self.own.stance.is_candidate()));
+        let since = self.status.waiting_since.unwrap_or(tier.now().mono);
+        let held_down = standbys::held_down(&self.all_proxies(tier), tier);
+        let lasts = |earlier: &Obstacle| {
+            self.own.stance.is_candidate() && earlier.reason != Reason::FileChanged
+        };
+        let obstacle = obstacle.or(earlier.clone().filter(lasts));
         let mut log = |event| tier.mesh.log(Event::Rules(Box::new(event)));
         match &obstacle {
             _ if obstacle == earlier => {}
@@ -444,8 +520,10 @@ impl RulesKeeper {
             }
         }
         self.status = RulesStatus {
+            waiting_since: obstacle.as_ref().map(|_| since),
             obstacle,
             differences,
+            held_down,
         };
     }
 }

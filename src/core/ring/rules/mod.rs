@@ -7,16 +7,18 @@
 //! | `keeper` | this proxy's line, and when it begins to serve |
 //! | `peers` | the lines of the others, and whether they still count |
 //! | `older` | what neighbours of older releases tell |
+//! | `standbys` | the commands that wait until all proxies have the same standby |
 
 mod keeper;
 mod older;
 mod peers;
+mod standbys;
 
 use super::Ring;
 use super::driver::{ConnId, Table};
 use crate::pairs::Standbys;
 use crate::placement_rules::{ConfiguredRules, Refusal, Service};
-use homing_wire::ring::{Command, RulesLine};
+use homing_wire::ring::{Command, PlacementRule, RulesLine};
 
 pub(super) use keeper::RulesKeeper;
 pub use keeper::RulesStatus;
@@ -27,6 +29,14 @@ impl Ring {
     pub fn enable_rules(&mut self, rules: ConfiguredRules) {
         self.rules = Some(RulesKeeper::new(rules, &mut self.tier));
         self.tier.rebuild_first_snapshot();
+    }
+
+    /// Takes the [`crate::snapshot::Snapshot::served_rules`] of an earlier process. Behind [`Ring::enable_rules`], and
+    /// before any input.
+    pub fn recall_rules(&mut self, saved: Vec<PlacementRule>) {
+        if let Some(keeper) = &mut self.rules {
+            keeper.recall(saved);
+        }
     }
 
     /// Takes the rules of a reload, behind [`Ring::set_standbys`]. An input must follow.
@@ -49,13 +59,14 @@ impl Ring {
         }
     }
 
-    /// Whether this proxy may accept clients again. Call it behind [`super::Input::Rules`].
+    /// An operator wants this proxy to accept clients, even if its file has changed since it last served. Call it behind
+    /// [`super::Input::Rules`]. An input must follow.
     ///
     /// # Errors
     /// Another proxy serves by other rules, and none by those of this one.
-    pub fn check_resume(&self) -> Result<(), Refusal> {
-        let keeper = self.rules.as_ref();
-        keeper.map_or(Ok(()), |keeper| keeper.check_resume(&self.tier))
+    pub fn confirm_rules(&mut self) -> Result<(), Refusal> {
+        let keeper = self.rules.as_mut();
+        keeper.map_or(Ok(()), |keeper| keeper.resume(&self.tier))
     }
 
     /// What a new neighbour or the next process is told: this proxy's line, and then those of the others.
@@ -90,7 +101,7 @@ impl Ring {
             && keeper.is_review_due(&self.tier)
         {
             let drained = self.roll_calls.absent_proxies(&self.tier.mesh);
-            keeper.review(drained, table.proxy(), &mut self.tier);
+            keeper.review(drained, &mut self.tier, table);
         }
     }
 }

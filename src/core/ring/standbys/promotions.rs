@@ -126,7 +126,9 @@ impl Promotions {
             }
         };
         let due = wait.since + pause + TURN * turns as u32;
-        if now < due || !tier.is_synced() || tier.require_majority().is_err() {
+        // A proxy that cannot write its disk could not save its claim either.
+        let is_saved = tier.records().is_saved(RecordKind::Failover, tag);
+        if now < due || !is_saved || !tier.is_synced() || tier.require_majority().is_err() {
             return;
         }
         let me = tier.mesh.me();

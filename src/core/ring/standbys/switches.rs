@@ -2,7 +2,8 @@
 //!
 //! Moves go user by user, so both copies of the mail would be written for minutes. Here each proxy instead closes the
 //! tag, forgets the users of the backends that no longer serve, and ends their sessions. It opens the tag when a roll
-//! call shows that all others have done so too, and have the record on disk.
+//! call shows that all others have done so too, and have the record on disk. With fencing the disks of a majority
+//! suffice.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -217,7 +218,9 @@ impl Switches {
         if switch.barrier.advance(situation) {
             questions.urge_roll_call();
         }
-        if !switch.barrier.is_clear() || is_unsaved || switch.end_sessions.is_some() {
+        let may_be_lost =
+            is_unsaved && !(situation.has_fencing && switch.barrier.has_majority(mesh));
+        if !switch.barrier.is_clear() || may_be_lost || switch.end_sessions.is_some() {
             let alone = situation.has_nobody_to_ask.then(|| now + LOOK);
             let waits = [alone, switch.barrier.deadline()]
                 .into_iter()

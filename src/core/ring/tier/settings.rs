@@ -39,6 +39,11 @@ impl TierState {
         self.builder.set_expiry(expiry);
     }
 
+    /// Has the state thread save the rules by which this proxy serves.
+    pub fn set_served_rules(&mut self, rules: &[PlacementRule]) {
+        self.is_stale |= self.builder.set_served_rules(rules);
+    }
+
     pub fn set_rules_gate(&mut self, gate: RulesGate) {
         self.is_stale |= self.rules_gate != gate;
         self.rules_gate = gate;

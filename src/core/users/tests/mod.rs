@@ -53,6 +53,7 @@ fn ring() -> Snapshot {
         })
     };
     Snapshot {
+        served_rules: None,
         home_records: Default::default(),
         locators: Locators::default(),
         generation: 1,
