@@ -51,6 +51,12 @@ pub enum Bug {
     EnableUnheard,
     /// A backend counts as full without any session.
     SessionsAssumed,
+    /// A proxy that hears no votes is elected all the same.
+    LeaderWithoutQuorum,
+    /// A proxy does not save its placement rules, so a file whose reload was refused wins after a power cut.
+    RulesUnsaved,
+    /// A `standby` setting is not compared while that backend is down.
+    DownStandbyUntold,
     /// A backend that refuses connections is fenced at once.
     RestartFenced,
     /// A check votes whose own account is rejected.
@@ -134,6 +140,9 @@ impl Bug {
                     kept.extend_from_slice(&line[..hash]);
                     kept.extend_from_slice(b"\t0\n");
                 }
+                Bug::DownStandbyUntold if word == b"RULES" => {
+                    kept.extend_from_slice(without_ineffective_standby(line).as_bytes());
+                }
                 Bug::MoveLate if word == b"USER-MOVE" => late.extend_from_slice(line),
                 _ => kept.extend_from_slice(line),
             }
@@ -180,6 +189,17 @@ impl World {
                 }
             }
         }
+    }
+}
+
+/// Renames the rule `standby` if no backend is idle by it, which the effect 0 says.
+fn without_ineffective_standby(line: &[u8]) -> String {
+    let line = String::from_utf8_lossy(line);
+    match line.split_once("\tstandby\t") {
+        Some((head, rule)) if rule.split('\t').nth(1) == Some("0") => {
+            format!("{head}\tunknown\t{rule}")
+        }
+        _ => line.into_owned(),
     }
 }
 

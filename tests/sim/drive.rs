@@ -47,6 +47,10 @@ impl World {
         };
         let options = Options {
             fencing: self.options.fencing && self.options.rolled_back != Some(n),
+            lacks_standby: self
+                .rules
+                .as_ref()
+                .is_some_and(|files| files.lacks_standby(n)),
             ..self.options.clone()
         };
         let mut process = Process::new(&options, me, &others, disk, clocks);

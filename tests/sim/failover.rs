@@ -17,6 +17,7 @@ use crate::options::{Fault, MS, Options, SECOND};
 use crate::recovery::{Judge, Service, passes, service};
 use crate::report::Report;
 use crate::rng::Rng;
+use crate::sickness::Sickness;
 use crate::size::calm_options;
 use crate::trace::say;
 use crate::world::{Violation, World};
@@ -52,7 +53,7 @@ pub struct Site<'a> {
     pub threads: HealthThreads,
     pub intentions: Intentions,
     /// What each backend did for the proxies at the last tick.
-    services: Vec<(BackendId, Service)>,
+    pub services: Vec<(BackendId, Service)>,
     /// The time of the last change. It lies ahead while a fault of a proxy is still to end.
     changed: u64,
     /// The proxies that stay off until the next burst.
@@ -118,6 +119,8 @@ impl Site<'_> {
                     }
                 }
             }
+            // Whether the vote of a sick proxy tips a tie is not for the judge to say.
+            7..=9 if world.farm.sick.is_some() => self.break_backend(any),
             7..=9 => {
                 let proxies = world.options.proxies;
                 let first = world.rng.index(proxies);
@@ -265,7 +268,7 @@ impl Site<'_> {
             }
         }
         say!(self.world, "at rest");
-        if self.world.running_proxies().count() >= self.world.majority() {
+        if self.world.sound_proxies().count() >= self.world.majority() {
             let farm = &mut self.world.farm;
             farm.failed_together
                 .retain(|&backend| !self.services.contains(&(backend, Service::Works)));
@@ -275,10 +278,15 @@ impl Site<'_> {
     }
 
     fn judge(&mut self) -> Option<Violation> {
-        let world = &*self.world;
-        if world.now < self.changed || world.running_proxies().count() < world.majority() {
+        if self.world.now < self.changed
+            || self.world.sound_proxies().count() < self.world.majority()
+        {
             return None;
         }
+        if let Some(violation) = self.judge_sick_proxy() {
+            return Some(violation);
+        }
+        let world = &*self.world;
         let rows_at = |n: usize| {
             Some(
                 self.threads
@@ -316,7 +324,9 @@ impl Site<'_> {
         for (backend, known) in &mut self.services {
             let service = service(world, policy, *backend);
             has_changed |= std::mem::replace(known, service) != service;
-            for n in 0..world.options.proxies {
+            // A proxy without a route fails everywhere, which is no shared failure.
+            let has_route = |&n: &usize| world.farm.sickness(n) != Some(Sickness::NoRoute);
+            for n in Vec::from_iter((0..world.options.proxies).filter(has_route)) {
                 if !passes(world, policy, n, *backend)
                     && (service != Service::Full || self.is_disturbed)
                 {
@@ -334,6 +344,7 @@ impl Site<'_> {
             self.note_change();
         }
         self.threads.tick(self.world);
+        self.check_readiness();
     }
 }
 
@@ -365,6 +376,7 @@ fn policy(rng: &mut Rng) -> Policy {
         slow_start: rng.pick(&[0, 20]) * SECOND,
         relapse_wait: rng.pick(&[0, 0, 40]) * SECOND,
         act: !rng.percent(3),
+        has_clients: true,
         fence_limit: rng.percent(30).then_some(Duration::from_secs(10)),
     }
 }
@@ -380,6 +392,17 @@ pub fn run_with(
     bug: Option<Bug>,
     print: bool,
     change: impl FnOnce(&mut Options),
+) -> Outcome {
+    run_site(seed, bug, print, change, |_| {})
+}
+
+/// As [`run_with`], in a world that `prepare` has changed before its first event.
+pub fn run_site(
+    seed: u64,
+    bug: Option<Bug>,
+    print: bool,
+    change: impl FnOnce(&mut Options),
+    prepare: impl FnOnce(&mut World),
 ) -> Outcome {
     let mut rng = Rng::new(seed ^ 0x4ea1_7400);
     let proxies = rng.pick(&[1, 2, 2, 3, 3, 3, 4, 5]);
@@ -412,7 +435,8 @@ pub fn run_with(
     let mut world = World::of(options, (rng, Rng::new(!seed)), bug, print);
     say!(world, "{policy:?}, witness {witness:?}");
     world.farm.witness = witness;
-    if has_standby {
+    prepare(&mut world);
+    if world.options.has_standby {
         world.disturbed = NEVER_CALM;
     }
     let outcome = finish(seed, world, |world| {
@@ -449,10 +473,11 @@ fn health_seeds() {
 }
 
 /// A queued step of a slow start meets an operator's weight. A full backend greets one proxy first. A slow start meets a
-/// shared failure. One leader cancels the failover of another. An operator's weight arrives before its mark.
+/// shared failure. One leader cancels the failover of another. An operator's weight arrives before its mark. A check passes
+/// just before a power cut. An outage follows single failures.
 #[test]
 fn the_tier_recovers_from_rare_races() {
-    for seed in [813, 2106, 9390, 9907, 9944] {
+    for seed in [813, 2106, 9390, 9907, 9944, 662, 387] {
         assert_eq!(run(seed, None, false).violation, None, "seed {seed}");
     }
 }

@@ -6,6 +6,7 @@ use homing_wire::health::UserLogins;
 use homing_wire::identity::BackendId;
 
 use crate::ordinary_days::OrdinaryEvent;
+use crate::sickness::Sickness;
 use crate::world::World;
 
 /// What is wrong with a backend itself.
@@ -58,12 +59,24 @@ pub struct Farm {
     pub failed_together: BTreeSet<BackendId>,
     /// The proxy that gets no clients.
     pub witness: Option<usize>,
+    /// The proxy that half works, from its start to the end.
+    pub sick: Option<(usize, Sickness)>,
 }
 
 impl Farm {
+    pub fn sickness(&self, n: usize) -> Option<Sickness> {
+        let (sick, sickness) = self.sick?;
+        (sick == n).then_some(sickness)
+    }
+
+    /// Whether the packets of a proxy vanish on their way to a backend.
+    pub fn is_cut(&self, n: usize, backend: BackendId) -> bool {
+        self.cut.contains_key(&(n, backend)) || self.sickness(n) == Some(Sickness::NoRoute)
+    }
+
     pub fn response(&self, n: usize, backend: BackendId, protocol: &str) -> Response {
         match self.defects.get(&backend) {
-            _ if self.cut.contains_key(&(n, backend)) => Response::Unreachable,
+            _ if self.is_cut(n, backend) => Response::Unreachable,
             Some(Defect::Stopped) => Response::Refused,
             Some(Defect::ServiceStopped(stopped)) if *stopped == protocol => Response::Refused,
             Some(Defect::Frozen) => Response::Silence,

@@ -56,7 +56,7 @@ impl Site<'_> {
 
     fn proxy_with_majority(&mut self) -> Option<usize> {
         let world = &mut *self.world;
-        let awake = Vec::from_iter(world.running_proxies().filter(|&n| {
+        let awake = Vec::from_iter(world.sound_proxies().filter(|&n| {
             let node = &world.nodes[n];
             node.paused_until <= world.now
                 && node.process.as_ref().unwrap().ring.standing().handshaked

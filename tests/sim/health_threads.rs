@@ -16,6 +16,7 @@ use homing_wire::identity::BackendId;
 use crate::bugs::Bug;
 use crate::farm::{Defect, Response};
 use crate::options::SECOND;
+use crate::sickness::Sickness;
 use crate::trace::say;
 use crate::world::{At, World};
 
@@ -110,9 +111,21 @@ impl HealthThreads {
                 *lost = 0;
             }
             let marks = self.saved_marks.remove(&n).unwrap_or_default();
-            let health = Health::new(self.policy.clone()).recalling(marks);
+            let policy = Policy {
+                has_clients: world.farm.witness != Some(n),
+                ..self.policy.clone()
+            };
+            let health = Health::new(policy).recalling(marks);
             HealthThread::new(world.nodes[n].at(n), health)
         });
+        let is_reached = |other: &&HealthThread| {
+            let connection = other.incoming.get(&n);
+            connection.is_some_and(|connection| connection.sender == thread.at)
+        };
+        let reached = self.threads.values().filter(is_reached).count();
+        thread
+            .health
+            .set_unreached(world.options.proxies - 1 - reached);
         thread.read_votes(world);
         thread.take_results(world);
         thread.probe_sessions(world);
@@ -162,7 +175,10 @@ impl HealthThread {
                     .unwrap()
                     .split(|byte| *byte == b'\n')
                 {
-                    let line = Line::parse(line).unwrap().unwrap();
+                    let mut line = Line::parse(line).unwrap().unwrap();
+                    if let Line::Ring { joined, .. } = &mut line {
+                        *joined |= world.bug == Some(Bug::LeaderWithoutQuorum);
+                    }
                     self.health.heard(sender, &line, mono);
                 }
             }
@@ -178,7 +194,9 @@ impl HealthThread {
     fn send_votes(&self, receiver: &mut HealthThread, world: &mut World) {
         let n = self.at.node;
         let to = receiver.at.node;
-        if !world.is_separated(n, to) && world.nodes[to].paused_until <= world.now {
+        let is_open = world.farm.sickness(n).is_none_or(Sickness::is_heard)
+            && world.farm.sickness(to).is_none_or(Sickness::hears_votes);
+        if is_open && !world.is_separated(n, to) && world.nodes[to].paused_until <= world.now {
             receiver
                 .incoming
                 .entry(n)
@@ -343,6 +361,7 @@ impl HealthThread {
                 Response::Greeting => Ok(()),
                 _ => Err(Failure {
                     why: format!("{response:?}"),
+                    has_connected: !matches!(response, Response::Refused | Response::Unreachable),
                     kind: match response {
                         _ if lacks_greeting => FailureKind::NoGreeting,
                         Response::Refused if world.bug != Some(Bug::RestartFenced) => {
@@ -431,6 +450,7 @@ fn view(world: &World, n: usize) -> View {
             role: shown.role,
             is_missing_from_dns: false,
             is_dormant: shown.is_dormant,
+            standby_dispute: ring.rules.held_down.get(&listed.id).copied(),
         };
         Some((listed.id, backend))
     });

@@ -6,7 +6,7 @@ use crate::node::backend_ip;
 use crate::options::{Options, SECOND};
 use crate::rng::Rng;
 use crate::size::calm_options;
-use crate::{Bug, World, run};
+use crate::{Bug, Outcome, World, run};
 
 /// Seeds in which a bug must show.
 const SEEDS: usize = 1000;
@@ -120,15 +120,39 @@ found! {
     no_sweep: NoSweep 17,
 }
 
-/// The seeds with health checks must find that the bug breaks this invariant. `first` is the one that found it last.
 fn assert_health_breaks(invariant: &str, bug: Bug, first: u64) {
+    assert_breaks(crate::failover::run, invariant, bug, first);
+}
+
+/// The seeds of this kind must find that the bug breaks this invariant. `first` is the one that found it last.
+fn assert_breaks(
+    run: fn(u64, Option<Bug>, bool) -> Outcome,
+    invariant: &str,
+    bug: Bug,
+    first: u64,
+) {
     let found = (first..).take(SEEDS).find(|&seed| {
-        let violation = |bug| crate::failover::run(seed, bug, false).violation;
+        let violation = |bug| run(seed, bug, false).violation;
         violation(Some(bug)).is_some_and(|found| found.name.starts_with(invariant))
             && violation(None).is_none()
     });
     println!("{bug:?}: {found:?}");
     assert!(found.is_some(), "{bug:?} is not found within {SEEDS} seeds");
+}
+
+#[test]
+fn sick_leader_without_quorum() {
+    assert_breaks(crate::sickness::run, "R1", Bug::LeaderWithoutQuorum, 0);
+}
+
+#[test]
+fn rules_of_a_refused_file() {
+    assert_breaks(crate::rules::run, "R3", Bug::RulesUnsaved, 9);
+}
+
+#[test]
+fn rules_of_a_returning_standby() {
+    assert_breaks(crate::rules_of_pairs::run, "S1", Bug::DownStandbyUntold, 4);
 }
 
 #[test]
@@ -138,7 +162,7 @@ fn health_enable_unheard() {
 
 #[test]
 fn health_restart_fenced() {
-    assert_health_breaks("R2", Bug::RestartFenced, 0);
+    assert_health_breaks("R2", Bug::RestartFenced, 7);
 }
 
 #[test]

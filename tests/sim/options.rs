@@ -132,6 +132,8 @@ pub struct Options {
     pub late_kicks: u64,
     /// The second tag has a standby.
     pub has_standby: bool,
+    /// The file of this process lacks that setting.
+    pub lacks_standby: bool,
     /// The proxies have a user map, and so wait for the home records.
     pub has_homes: bool,
     /// The backends are pods, which are known by their names.
@@ -208,6 +210,7 @@ impl Options {
             rolled_back: None,
             late_kicks: 0,
             has_standby: false,
+            lacks_standby: false,
             has_homes: false,
             has_pods: false,
             named: false,

@@ -12,6 +12,7 @@ use homing_wire::identity::BackendId;
 use crate::farm::{Defect, Response};
 use crate::health_operator::Intentions;
 use crate::node::Process;
+use crate::sickness::Sickness;
 use crate::world::World;
 
 /// What a backend does for the proxies that run.
@@ -48,22 +49,20 @@ pub fn passes(world: &World, policy: &Policy, n: usize, backend: BackendId) -> b
 
 pub fn service(world: &World, policy: &Policy, backend: BackendId) -> Service {
     let has_sessions = |n| world.sessions_at(n, backend).next().is_some();
-    let sees_life = |n| {
-        !world.farm.cut.contains_key(&(n, backend)) && (policy.checks.len() > 1 || has_sessions(n))
-    };
+    let sees_life =
+        |n| !world.farm.is_cut(n, backend) && (policy.checks.len() > 1 || has_sessions(n));
+    let is_heard = |&n: &usize| world.farm.sickness(n).is_none_or(Sickness::is_heard);
+    let heard = || world.running_proxies().filter(is_heard);
     let lacks_greeting = world.farm.defects.get(&backend) == Some(&Defect::NoGreeting);
     let good = world
-        .running_proxies()
+        .sound_proxies()
         .filter(|&n| passes(world, policy, n, backend))
         .count();
-    if lacks_greeting
-        && world.running_proxies().any(has_sessions)
-        && world.running_proxies().any(sees_life)
-    {
+    if lacks_greeting && heard().any(has_sessions) && heard().any(sees_life) {
         Service::Full
     } else if good >= world.majority() {
         Service::Works
-    } else if world.running_proxies().count() - good >= world.majority() {
+    } else if world.sound_proxies().count() - good >= world.majority() {
         Service::Fails
     } else {
         Service::Tied

@@ -10,6 +10,9 @@ use homing_core::ring::Input;
 use homing_wire::identity::BackendId;
 use homing_wire::ring::PlacementRule;
 
+use crate::bugs::Bug;
+use crate::faults::Cure;
+use crate::heal::Phase;
 use crate::node::Process;
 use crate::options::{MS, Options, SECOND};
 use crate::report::Report;
@@ -34,7 +37,11 @@ const RECOVERY: u64 = 150 * SECOND;
 pub struct RuleFiles {
     /// What each proxy's file has. Set 0 is left out.
     written: BTreeMap<usize, usize>,
+    /// The proxies whose file lacks the standby, in a world that has one.
+    without_standby: BTreeSet<usize>,
     in_force: BTreeMap<usize, usize>,
+    /// The rules on each proxy's disk.
+    saved: BTreeMap<usize, Vec<PlacementRule>>,
     drained: BTreeSet<usize>,
     witness: Option<usize>,
     /// A bug: the proxies do not tell the setting.
@@ -46,10 +53,23 @@ impl RuleFiles {
         self.written.get(&n).copied().unwrap_or(0)
     }
 
+    pub fn lacks_standby(&self, n: usize) -> bool {
+        self.without_standby.contains(&n)
+    }
+
+    pub fn save(&mut self, n: usize, rules: &[PlacementRule]) {
+        self.saved.insert(n, rules.to_vec());
+    }
+
     fn read(&self, n: usize) -> ConfiguredRules {
         let set = self.written(n);
         let rule = PlacementRule::new("auth_default_domain", set as u32, &set.to_string());
         let is_witness = self.witness == Some(n);
+        let rule = if is_witness {
+            PlacementRule::new("director_user_expire", 0, "0")
+        } else {
+            rule
+        };
         ConfiguredRules {
             was_taken_for_witness: false,
             service: if is_witness {
@@ -57,7 +77,7 @@ impl RuleFiles {
             } else {
                 Service::Mail
             },
-            rules: Vec::from_iter((!is_witness && !self.is_untold).then_some(rule)),
+            rules: Vec::from_iter((!self.is_untold).then_some(rule)),
         }
     }
 }
@@ -69,6 +89,13 @@ impl World {
         let Some(files) = &mut self.rules else { return };
         files.drained.remove(&n);
         process.ring.enable_rules(files.read(n));
+        if let Some(saved) = files
+            .saved
+            .get(&n)
+            .filter(|_| self.bug != Some(Bug::RulesUnsaved))
+        {
+            process.ring.recall_rules(saved.clone());
+        }
         process.table.snapshot = process.ring.snapshot().clone();
         process.table.read.fill(process.ring.snapshot().clone());
         self.rename_sessions(n);
@@ -115,11 +142,14 @@ impl World {
 }
 
 impl World {
-    fn with_rules(mut self, files: RuleFiles) -> World {
+    pub fn with_rules(mut self, files: RuleFiles) -> World {
         self.users.clear();
         for user in 0..SETS * MAILBOXES {
             self.new_user();
             self.users[user].hash = self.rng.between(1, u64::from(u32::MAX) - 1000) as u32;
+            if self.options.has_standby {
+                self.users[user].tag = crate::standby::PAIR;
+            }
         }
         self.rules = Some(files);
         self
@@ -133,7 +163,7 @@ impl World {
         Some(self.nodes[n].process.as_ref()?.table.snapshot.rules_gate)
     }
 
-    fn serving(&self) -> Vec<usize> {
+    pub fn serving(&self) -> Vec<usize> {
         let serves = |&n: &usize| {
             self.gate(n) == Some(RulesGate::Open)
                 && self.may_relay(n)
@@ -155,27 +185,37 @@ impl World {
             .retain(|_, session| session.at.node != n || session.user / MAILBOXES == set);
     }
 
+    fn written_standbys(&mut self, n: usize) -> Standbys {
+        crate::standby::standbys(&Options {
+            lacks_standby: self.files().lacks_standby(n),
+            ..self.options.clone()
+        })
+    }
+
     fn accepts_file(&mut self, n: usize) -> bool {
         self.feed(n, Input::Rules);
-        let rules = self.files().read(n);
-        let checked = self.process(n).ring.check_rules(&rules, &Standbys::new());
-        checked.is_ok()
+        let (rules, standbys) = (self.files().read(n), self.written_standbys(n));
+        self.process(n).ring.check_rules(&rules, &standbys).is_ok()
     }
 
     /// Returns whether the step has succeeded.
-    fn operate(&mut self, n: usize, step: Operation) -> bool {
-        if let Operation::Write(set) = step {
-            self.files().written.insert(n, set);
+    pub fn operate(&mut self, n: usize, step: Operation) -> bool {
+        match step {
+            Operation::Write(set) => _ = self.files().written.insert(n, set),
+            Operation::WriteStandby(true) => _ = self.files().without_standby.remove(&n),
+            Operation::WriteStandby(false) => _ = self.files().without_standby.insert(n),
+            _ => {}
         }
         if !self.responds(n) {
             return false;
         }
         say!(self, "[{n}] operator: {step:?}");
         match step {
-            Operation::Write(_) => {}
+            Operation::Write(_) | Operation::WriteStandby(_) => {}
             Operation::Reload | Operation::Upgrade if !self.accepts_file(n) => return false,
             Operation::Reload => {
-                let rules = self.files().read(n);
+                let (rules, standbys) = (self.files().read(n), self.written_standbys(n));
+                self.process(n).ring.set_standbys(standbys);
                 self.process(n).ring.set_rules(rules);
                 self.rename_sessions(n);
                 self.feed(n, Input::Homes);
@@ -188,7 +228,7 @@ impl World {
                 self.disturb(SECOND);
                 self.stop(n, step == Operation::Reset);
                 self.pass(500 * MS);
-                self.cure(crate::faults::Cure::Restart(n));
+                self.cure(Cure::Restart(n));
             }
             Operation::Close => self.set_drained(n, true),
             Operation::Drain => {
@@ -197,7 +237,7 @@ impl World {
             }
             Operation::Resume => {
                 self.feed(n, Input::Rules);
-                if self.process(n).ring.check_resume().is_err() {
+                if self.process(n).ring.confirm_rules().is_err() {
                     return false;
                 }
                 self.set_drained(n, false);
@@ -207,11 +247,11 @@ impl World {
     }
 
     /// Repeats the operator's `steps` at all proxies until `wanted` of them serve.
-    fn expect_serving(&mut self, wanted: usize, steps: &[Operation]) {
+    pub fn expect_serving(&mut self, invariant: &'static str, wanted: usize, steps: &[Operation]) {
         let end = self.now + RECOVERY;
         while self.violation.is_none() && self.serving().len() < wanted {
             if self.now > end {
-                return self.fail("L2 rules", format!("only {:?} serve", self.serving()));
+                return self.fail(invariant, format!("only {:?} serve", self.serving()));
             }
             for n in 0..self.options.proxies {
                 steps.iter().for_each(|&step| _ = self.operate(n, step));
@@ -219,13 +259,31 @@ impl World {
             self.pass(SECOND);
         }
     }
+
+    /// All proxies lose their power. The one that is `first` boots `lead` before the others.
+    fn cut_power(&mut self, first: usize, lead: u64) {
+        let all = 0..self.options.proxies;
+        // The checks of a ring that has healed would take this for a fault.
+        self.phase = Phase::Done;
+        self.disturb(lead + SECOND);
+        all.clone().for_each(|n| self.stop(n, true));
+        self.pass(15 * SECOND);
+        self.boot(first);
+        self.pass(lead);
+        for n in all.filter(|&n| n != first) {
+            self.boot(n);
+            self.pass(lead / 10);
+        }
+    }
 }
 
 /// What an operator does at one proxy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Operation {
+pub enum Operation {
     /// Writes this set of rules into the file.
     Write(usize),
+    /// Writes the file with or without its standby.
+    WriteStandby(bool),
     Reload,
     Upgrade,
     Restart,
@@ -264,7 +322,11 @@ fn roll_out(world: &mut World, rng: &mut Rng) {
 }
 
 /// A seed with fencing and all its faults.
-fn run(seed: u64, is_untold: bool, print: bool) -> Outcome {
+pub fn run(seed: u64, bug: Option<Bug>, print: bool) -> Outcome {
+    run_with(seed, bug, false, print)
+}
+
+fn run_with(seed: u64, bug: Option<Bug>, is_untold: bool, print: bool) -> Outcome {
     let mut rng = Rng::new(seed ^ 0x0072_756c_6573);
     let files = RuleFiles {
         witness: rng.percent(30).then(|| rng.index(3)),
@@ -272,7 +334,7 @@ fn run(seed: u64, is_untold: bool, print: bool) -> Outcome {
         ..RuleFiles::default()
     };
     let proxies_without_clients = usize::from(files.witness.is_some());
-    let mut world = World::fenced(seed, None, print).with_rules(files);
+    let mut world = World::fenced(seed, bug, print).with_rules(files);
     world.options.login_every = 300 * MS;
     let outcome = finish(seed, world, |world| {
         while world.violation.is_none() && !world.is_healing() {
@@ -280,13 +342,31 @@ fn run(seed: u64, is_untold: bool, print: bool) -> Outcome {
             world.pass(rng.between(SECOND, 25 * SECOND));
         }
         // Whatever the files have, somebody serves. The others do so once they have that proxy's rules.
-        world.expect_serving(1, &[Operation::Resume]);
+        world.expect_serving("L2 rules", 1, &[Operation::Resume]);
         let Some(first) = world.serving().first().copied() else {
             return;
         };
-        let correct = Operation::Write(world.files().in_force[&first]);
+        let set = world.files().in_force[&first];
         let all = world.options.proxies - proxies_without_clients;
-        world.expect_serving(all, &[correct, Operation::Reload, Operation::Resume]);
+        let steps = [Operation::Write(set), Operation::Reload, Operation::Resume];
+        world.expect_serving("L2 rules", all, &steps);
+        if world.violation.is_some() {
+            return;
+        }
+        // One file drifts. After a power cut all others must serve, without an operator.
+        for n in 0..world.options.proxies {
+            world.operate(n, Operation::Write(set));
+        }
+        let drifted = rng.pick(&world.serving());
+        world.operate(
+            drifted,
+            Operation::Write((set + 1 + rng.index(SETS - 1)) % SETS),
+        );
+        world.cut_power(drifted, rng.pick(&[0, SECOND, 40 * SECOND]));
+        world.expect_serving("R3 rules", all - 1, &[]);
+        if world.serving().contains(&drifted) {
+            world.fail("R3 rules", format!("[{drifted}] serves by a drifted file"));
+        }
     });
     Outcome {
         variable: VARIABLE,
@@ -297,11 +377,11 @@ fn run(seed: u64, is_untold: bool, print: bool) -> Outcome {
 #[test]
 fn rules_seeds() {
     if std::env::var(VARIABLE).is_ok() {
-        return assert_eq!(run(number(VARIABLE, 0), false, true).violation, None);
+        return assert_eq!(run(number(VARIABLE, 0), None, true).violation, None);
     }
     let from = number("HOMING_SIM_FROM", 0);
     let seeds = from..from + number("HOMING_SIM_SEEDS", SEEDS);
-    let report = Report::of(|| run_all(seeds, |seed| run(seed, false, false)));
+    let report = Report::of(|| run_all(seeds, |seed| run(seed, None, false)));
     println!("{report}");
     assert!(report.is_clean(), "{}", report.failures());
     assert!(
@@ -312,7 +392,7 @@ fn rules_seeds() {
 
 #[test]
 fn rules_that_are_not_compared_are_found() {
-    let mut violations = (0..100).filter_map(|seed| run(seed, true, false).violation);
+    let mut violations = (0..100).filter_map(|seed| run_with(seed, None, true, false).violation);
     assert!(violations.any(|violation| violation.name == "S1 rules"));
 }
 
@@ -359,6 +439,34 @@ fn the_commonest_rules_win_among_proxies_that_wait() {
         assert_serving_after(0, &mut calm(fencing, &[2, 1, 1]), &[1, 2]);
         assert_serving_after(0, &mut calm(fencing, &[1, 0, 1]), &[0, 2]);
         assert_eq!(calm(fencing, &[0, 1, 2]).serving().len(), 1);
+    }
+}
+
+#[test]
+fn a_changed_file_needs_most_proxies_or_an_operator() {
+    let after_power_cut = |fencing, sets: [usize; 3]| {
+        let mut world = calm(fencing, &[0; 3]);
+        for (n, set) in sets.into_iter().enumerate() {
+            world.operate(n, Operation::Write(set));
+        }
+        world.cut_power(0, 40 * SECOND);
+        world
+    };
+    for fencing in [false, true] {
+        assert_serving_after(35, &mut after_power_cut(fencing, [1, 0, 0]), &[1, 2]);
+        assert_serving_after(35, &mut after_power_cut(fencing, [1, 1, 1]), &[0, 1, 2]);
+        assert_serving_after(35, &mut after_power_cut(fencing, [1, 2, 0]), &[2]);
+
+        let mut world = calm(fencing, &[0; 3]);
+        world.stop(2, true);
+        restart_with(1, 0, &mut world);
+        restart_with(2, 1, &mut world);
+        world.pass(40 * SECOND);
+        assert!(world.operate(0, Operation::Upgrade));
+        assert_serving_after(40, &mut world, &[]);
+        assert!(world.operate(1, Operation::Resume));
+        assert_serving_after(10, &mut world, &[1]);
+        assert!(!world.operate(0, Operation::Resume));
     }
 }
 

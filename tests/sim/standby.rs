@@ -19,11 +19,11 @@ use crate::{Outcome, finish, number, run_all};
 
 const SEEDS: u64 = 10;
 /// The tag with the standby, which is its first backend.
-const PAIR: usize = 1;
+pub const PAIR: usize = 1;
 /// A request may wait this long for a synced ring.
 const REQUEST_WAIT: u64 = 30 * SECOND;
 
-fn backend(number: usize) -> BackendId {
+pub fn backend(number: usize) -> BackendId {
     backend_ip(number + 100 * PAIR)
 }
 
@@ -31,11 +31,12 @@ fn standby_at(number: usize) -> Standbys {
     [(tag_name(PAIR).as_bytes().into(), backend(number).into())].into()
 }
 
-/// The settings of all proxies.
+/// The settings of a proxy.
 pub fn standbys(options: &Options) -> Standbys {
-    match options.has_standby {
-        true => standby_at(0),
-        false => Standbys::new(),
+    if options.has_standby && !options.lacks_standby {
+        standby_at(0)
+    } else {
+        Standbys::new()
     }
 }
 
@@ -52,7 +53,8 @@ pub struct PairHistory {
 impl World {
     /// A session begins.
     pub fn check_side(&mut self, user: usize, at: BackendId) {
-        if !self.options.has_standby || self.users[user].tag != PAIR {
+        // Where files may lack the standby, both sides may serve different users.
+        if !self.options.has_standby || self.rules.is_some() || self.users[user].tag != PAIR {
             return;
         }
         let is_standby = at == backend(0);
@@ -103,7 +105,7 @@ impl World {
         self.run_until(self.now + time);
     }
 
-    fn set_primaries(&mut self, n: usize, order: fn(BackendId) -> TierCommand) {
+    pub fn set_primaries(&mut self, n: usize, order: fn(BackendId) -> TierCommand) {
         for primary in 1..self.options.backends {
             self.ask(n, &Request::Command(order(backend(primary))));
         }
@@ -148,7 +150,7 @@ impl World {
 }
 
 /// With fencing there are partitions too. Without it there are only the power cuts.
-fn draw(seed: u64, print: bool) -> World {
+pub fn draw(seed: u64, print: bool) -> World {
     let mut rng = Rng::new(seed ^ 0x57a4_db00);
     let fencing = !seed.is_multiple_of(4);
     let faults = [
@@ -279,18 +281,28 @@ fn the_standby_waits_for_the_lease_of_a_proxy_that_is_cut_off_and_no_longer() {
 }
 
 #[test]
-fn a_proxy_that_cannot_save_delays_the_switch_only_until_move_timeout() {
-    let (mut world, user) = calm(true);
-    world.process(1).is_saving = true;
-    world.set_primaries(0, TierCommand::Down);
-    assert_eq!(home(&mut world, user, 28 * SECOND), None);
-    assert_eq!(home(&mut world, user, 4 * SECOND), Some(backend(0)));
-    let snapshot = &world.process(1).table.snapshot;
-    let mut backends = snapshot.backends.iter().flatten();
-    assert!(
-        backends.any(|it| it.shown.is_switching),
-        "it serves unsaved"
-    );
+fn a_proxy_that_cannot_save_serves_after_move_timeout_if_a_fenced_majority_has_saved() {
+    for (fencing, unsaved, open) in [
+        (true, &[1][..], [true; 3]),
+        (true, &[1, 2], [false; 3]),
+        (false, &[1], [true, false, true]),
+    ] {
+        let (mut world, _) = calm(fencing);
+        let open_after = |world: &mut World, seconds| {
+            world.pass(seconds * SECOND);
+            [0, 1, 2].map(|n| {
+                let mut backends = world.process(n).table.snapshot.backends.iter().flatten();
+                backends.all(|backend| !backend.shown.is_switching)
+            })
+        };
+        for &n in unsaved {
+            world.process(n).is_saving = true;
+        }
+        world.set_primaries(0, TierCommand::Down);
+        assert_eq!(open_after(&mut world, 28), [false; 3]);
+        assert_eq!(open_after(&mut world, 4), open, "{unsaved:?}");
+        assert_eq!(world.role(1, 0), Some(PairRole::ActiveStandby));
+    }
 }
 
 #[test]

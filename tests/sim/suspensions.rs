@@ -9,6 +9,7 @@ use homing_core::ring::{Input, Request};
 use crate::flush::busy;
 use crate::options::{Fault, MS, SECOND};
 use crate::rng::Rng;
+use crate::sickness::Sickness;
 use crate::world::{Event, World};
 
 const SEEDS: u64 = 6;
@@ -30,7 +31,15 @@ impl World {
                 .retain(|_, it| it.at != at || !ended.contains(&mailbox(it.user)));
         }
         let records = &process.table.snapshot.records;
-        if records.has_unsaved() && !std::mem::replace(&mut process.is_saving, true) {
+        let has_disk = self.farm.sickness(n) != Some(Sickness::NoDisk);
+        if let Some((files, rules)) = self
+            .rules
+            .as_mut()
+            .zip(process.table.snapshot.served_rules.as_ref())
+        {
+            files.save(n, rules);
+        }
+        if has_disk && records.has_unsaved() && !std::mem::replace(&mut process.is_saving, true) {
             let records = Arc::clone(records);
             let time = self.more.pick(&[MS, 30 * MS, 2 * SECOND]);
             self.after(time, Event::RecordsWritten(at, records));

@@ -53,7 +53,12 @@ impl World {
     fn is_ending_sessions(&self, n: usize) -> bool {
         let mut flags = self.nodes[n].process.iter().flat_map(|old| &old.flags);
         let mut sessions = self.sessions.values();
-        flags.any(|(_, flags)| flags.killing.is_some())
+        // Mail threads end the sessions at the other side of a pair before they hand any over.
+        let mut process = self.nodes[n].process.iter();
+        let is_switching =
+            self.options.has_standby && process.any(|old| !old.table.ending.is_empty());
+        is_switching
+            || flags.any(|(_, flags)| flags.killing.is_some())
             || sessions.any(|session| session.at.node == n && session.doomed)
     }
 
