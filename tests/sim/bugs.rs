@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use homing_core::moves::State;
 use homing_core::ring::{Input, Now};
-use homing_wire::ring::MemberId;
+use homing_wire::ring::{MemberId, RingLevel};
 
 use crate::node::Process;
 use crate::world::World;
@@ -47,6 +47,8 @@ pub enum Bug {
     LeaseOutlived,
     /// A roll call that has overtaken the user table counts like any other.
     ReverseCallConfirms,
+    /// A joining proxy says DONE before it has the table, as up to 1.2.1.
+    DoneAtOnce,
     /// `backend enable` leaves the mark of a failover as it is.
     EnableUnheard,
     /// A backend counts as full without any session.
@@ -128,6 +130,14 @@ impl Bug {
                 }
                 Bug::JoinerWins if line == b"HOST-HAND-START\t0\n" => {
                     kept.extend_from_slice(b"HOST-HAND-START\t1\n");
+                }
+                Bug::DoneAtOnce if word == b"VERSION" => {
+                    let level = |level: RingLevel| format!("\thoming={}", level as u32);
+                    let line = String::from_utf8_lossy(line);
+                    kept.extend(
+                        line.replace(&level(RingLevel::OWN), &level(RingLevel::V16))
+                            .bytes(),
+                    );
                 }
                 Bug::HashUnsaid if word == b"SYNC" => {
                     let hash = line.iter().rposition(|byte| *byte == b'\t').unwrap_or(0);

@@ -167,3 +167,13 @@ fn a_roll_call_that_overtakes_the_table_must_release_no_move() {
     assert_eq!(broken(Some(Bug::ReverseCallConfirms)), Some("S1 fenced"));
     assert_eq!(broken(None), None);
 }
+
+#[test]
+fn a_proxy_behind_a_wrong_mtu_must_not_open_the_ring() {
+    for seed in [0, 1] {
+        let broken = |bug| crate::slow_joins::run(seed, bug, false).violation;
+        let found = broken(Some(Bug::DoneAtOnce));
+        assert_eq!(found.map(|found| found.name), Some("R3 sick proxy"));
+        assert_eq!(broken(None), None);
+    }
+}

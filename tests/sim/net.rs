@@ -250,7 +250,7 @@ impl World {
             let (from, to) = (link.ends[side].at.node, link.ends[1 - side].at.node);
             let pipe = &mut link.pipes[side];
             let room = self.options.window.saturating_sub(pipe.unacked);
-            let most = pipe.queue.len().min(room);
+            let most = self.topology.passing(from, to, &pipe.queue).min(room);
             if most == 0 {
                 return;
             }

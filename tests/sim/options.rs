@@ -128,6 +128,8 @@ pub struct Options {
     pub fencing: bool,
     /// A proxy that has gone back to a Homing without roll calls, and so without fencing.
     pub rolled_back: Option<usize>,
+    /// A proxy of release 1.2, which joins without holding DONE back.
+    pub level_16: Option<usize>,
     /// Of a hundred kicks this many take up to 45 s, in which their sessions go on.
     pub late_kicks: u64,
     /// The second tag has a standby.
@@ -206,6 +208,7 @@ impl Options {
             has_clients: false,
             fencing: false,
             rolled_back: None,
+            level_16: None,
             late_kicks: 0,
             has_standby: false,
             has_homes: false,

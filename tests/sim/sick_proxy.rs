@@ -66,7 +66,9 @@ impl World {
 
     /// On the connections of a proxy that has gone back, both sides announce its level of extensions.
     pub fn roll_back(&self, id: LinkId, bytes: Vec<u8>) -> Vec<u8> {
-        let (Some(old), Some(link)) = (self.options.rolled_back, self.links.get(&id)) else {
+        let rolled_back = self.options.rolled_back.zip(Some(RingLevel::V4));
+        let older = rolled_back.or(self.options.level_16.zip(Some(RingLevel::V16)));
+        let (Some((old, its_level)), Some(link)) = (older, self.links.get(&id)) else {
             return bytes;
         };
         if link.ends.iter().all(|end| end.at.node != old) {
@@ -74,7 +76,7 @@ impl World {
         }
         let text = String::from_utf8(bytes).expect("no intruder in these rings");
         let level = |level: RingLevel| format!("\thoming={}", level as u32);
-        text.replace(&level(RingLevel::OWN), &level(RingLevel::V4))
+        text.replace(&level(RingLevel::OWN), &level(its_level))
             .into_bytes()
     }
 
@@ -94,13 +96,13 @@ impl World {
     }
 
     /// Since when the move has kept its user out that has done so for longest at this proxy.
-    fn oldest_move(&self, node: usize) -> Option<u64> {
+    pub fn oldest_move(&self, node: usize) -> Option<u64> {
         let flags = self.nodes[node].process.as_ref()?.flags.values();
         flags.filter_map(|flags| flags.killing).min()
     }
 
     /// Whether this proxy places new users.
-    fn is_open(&self, node: usize) -> bool {
+    pub fn is_open(&self, node: usize) -> bool {
         let process = self.nodes[node].process.as_ref();
         process.is_some_and(|process| process.ring.standing().synced)
     }

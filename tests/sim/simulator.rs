@@ -46,6 +46,7 @@ mod rules;
 mod sessions;
 mod sick_proxy;
 mod size;
+mod slow_joins;
 mod stale_moves;
 mod standby;
 mod successors;

@@ -1,4 +1,4 @@
-//! Two data centres, and links over which the user table takes long.
+//! Two data centres, and links over which the user table takes long or is lost.
 
 use std::collections::BTreeSet;
 
@@ -16,6 +16,10 @@ pub struct Topology {
     pub narrow: BTreeSet<usize>,
     /// What a line of users takes on a narrow link. It stands for thousands.
     pub line_time: u64,
+    /// From which proxy to which other one large packets are lost, as with a wrong MTU.
+    pub loses_large: BTreeSet<(usize, usize)>,
+    /// Already the greeting needs large packets, as with TLS.
+    pub has_large_greetings: bool,
 }
 
 impl Topology {
@@ -25,6 +29,19 @@ impl Topology {
         } else {
             DISTANCE
         }
+    }
+
+    /// How many of these bytes get through. The table is in large packets, and nothing overtakes a packet that is lost.
+    pub fn passing(&self, from: usize, to: usize, bytes: &[u8]) -> usize {
+        if !self.loses_large.contains(&(from, to)) {
+            return bytes.len();
+        }
+        let is_large = |line: &[u8]| {
+            self.has_large_greetings || line.starts_with(b"UU\t") || line.starts_with(b"USERS\t")
+        };
+        let lines = bytes.split_inclusive(|byte| *byte == b'\n');
+        let small = lines.take_while(|line| !is_large(line));
+        small.map(<[u8]>::len).sum()
     }
 
     /// On a narrow link: how many of these bytes end with the first line of users.

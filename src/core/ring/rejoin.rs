@@ -1,8 +1,9 @@
 //! A proxy that the others may have given up joins the ring again (docs/protocol/ring.md, a proxy that stood
 //! still).
 //!
-//! It has stood still, or its lease has expired. Either way the others may have moved users without it. It keeps what it
-//! knows as if that had been read from the state file, so everything that a complete ring says counts more.
+//! It has stood still, its lease has expired, or its handshake has stalled. The others may have moved users without it.
+//! It keeps what it knows as if that had been read from the state file, so everything that a complete ring says counts
+//! more.
 
 use std::time::Duration;
 
@@ -89,6 +90,19 @@ impl Ring {
         if tier.is_handshaked() {
             self.rejoin("Refused by a majority, joining again", table);
         }
+    }
+
+    /// A joining proxy whose handshake has stalled may miss moves. It stops serving, so that these need not wait for it.
+    pub(super) fn follow_stalled_handshake<T: Table>(&mut self, table: &mut T) {
+        let tier = &mut self.tier;
+        let Some(peer) = tier.mesh.take_stall() else {
+            return;
+        };
+        tier.mesh.log(Event::Notice(Notice::TableStalled(peer)));
+        if tier.has_fencing() {
+            self.moves.void_held(tier.now().mono, tier, table);
+        }
+        self.rejoin("Handshake stalled, joining again", table);
     }
 
     fn end_lease<T: Table>(&mut self, table: &mut T) {

@@ -17,6 +17,8 @@ pub(crate) enum Timer {
     DirectWay,
     /// Begin another search for a right: nobody was reached, and this proxy may not serve alone.
     Search,
+    /// Send a DONE that was held back, or notice a handshake that has stalled.
+    Joining,
     /// Forget removed members.
     Purge,
     /// Send our SYNC again.

@@ -18,11 +18,13 @@ pub enum RingLevel {
     V12 = 12,
     /// Placement rules, and reverse roll calls.
     V16 = 16,
+    /// Proxies join without opening the ring.
+    V20 = 20,
 }
 
 impl RingLevel {
     /// The level that this program announces.
-    pub const OWN: Self = Self::V16;
+    pub const OWN: Self = Self::V20;
 
     /// USERS, UU and ASK.
     pub const USERS: Self = Self::V2;
@@ -58,6 +60,8 @@ impl RingLevel {
     pub const REVERSE_ROLL: Self = Self::V16;
     /// KEEPALIVE.
     pub const KEEPALIVE: Self = Self::V16;
+    /// A joining proxy holds its DONE back, and says in VERSION how it joins.
+    pub const HELD_DONE: Self = Self::V20;
 
     /// The highest known level that the number in a peer's VERSION includes.
     pub fn announced(number: u32) -> RingLevel {
@@ -67,7 +71,8 @@ impl RingLevel {
             4..8 => RingLevel::V4,
             8..12 => RingLevel::V8,
             12..16 => RingLevel::V12,
-            16.. => RingLevel::V16,
+            16..20 => RingLevel::V16,
+            20.. => RingLevel::V20,
         }
     }
 }

@@ -86,6 +86,8 @@ const TLS_FIELD: &[u8] = b"tls";
 /// The field of VERSION by which a proxy says that it was not in a complete ring yet.
 const JOINING_FIELD: &[u8] = b"joining";
 const RECALLS_FIELD: &[u8] = b"recalls";
+const UPGRADED_FIELD: &[u8] = b"upgraded";
+const STALLED_FIELD: &[u8] = b"stalled";
 
 /// First minor version with OPTIONS: a proxy below it cannot join.
 pub const MINOR_OPTIONS: u32 = 5;
@@ -108,6 +110,24 @@ pub struct Origin {
 /// A user hash on the wire. 0 would abort a Dovecot director that reads it.
 pub type Hash = NonZeroU32;
 
+/// How a proxy joins its ring. A peer below [`RingLevel::HELD_DONE`] does not say.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum JoinKind {
+    /// The ring may stay closed past the proxy. It answers lookups once it has the backends.
+    Ordinary,
+    /// The proxy has the sessions of the process before, and perhaps its lease.
+    Upgraded,
+    /// A handshake of the proxy has stalled. It serves nobody until it is in the ring.
+    Stalled,
+}
+
+impl JoinKind {
+    /// Whether such a proxy may hold its DONE back for any time, while the ring stays closed past it.
+    pub fn holds_done(self) -> bool {
+        self != JoinKind::Upgraded
+    }
+}
+
 /// One line of the ring protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command<'a> {
@@ -120,8 +140,8 @@ pub enum Command<'a> {
         homing: u32,
         /// The sender takes [`START_TLS`] as the first line of this connection.
         tls: bool,
-        /// The sender has not been in a complete ring yet.
-        joining: bool,
+        /// How the sender joins. `None`: it has been in a complete ring.
+        joining: Option<JoinKind>,
         /// The sender serves alone since a while ago, from what it had saved: others may remember later commands.
         recalls: bool,
     },

@@ -7,9 +7,10 @@ use memchr::memchr;
 use super::fields::{Fields, text, time_of, u64_of};
 use super::{
     AnswerPart, Broadcast, CONSISTENT_HASHING, Command, Context, Drain, HOMING_FIELD, HandUser,
-    HandUsers, HomesRound, Host, JOINING_FIELD, Load, MAJOR, MAX_LINE, MAX_WEIGHT, MINOR_USER_TIME,
-    MayMove, Moved, Origin, PROTOCOL, Query, RECALLS_FIELD, RecordLine, RingError, Role, RollCall,
-    Segment, Settings, Stage, Stamps, Sync, TLS_FIELD, quiet, usual,
+    HandUsers, HomesRound, Host, JOINING_FIELD, JoinKind, Load, MAJOR, MAX_LINE, MAX_WEIGHT,
+    MINOR_USER_TIME, MayMove, Moved, Origin, PROTOCOL, Query, RECALLS_FIELD, RecordLine, RingError,
+    Role, RollCall, STALLED_FIELD, Segment, Settings, Stage, Stamps, Sync, TLS_FIELD,
+    UPGRADED_FIELD, quiet, usual,
 };
 use crate::audit::Invocation;
 use crate::identity::BackendId;
@@ -405,7 +406,8 @@ fn version(fields: Fields<'_>) -> Result<Command<'_>, RingError> {
     }
     let mut homing = 0;
     let mut tls = false;
-    let mut joining = false;
+    let mut is_joining = false;
+    let mut kind = JoinKind::Ordinary;
     let mut recalls = false;
     while let Some(field) = fields.optional() {
         // Whatever else somebody adds is none of our business.
@@ -414,14 +416,19 @@ fn version(fields: Fields<'_>) -> Result<Command<'_>, RingError> {
             .and_then(crate::line::number);
         homing = level.unwrap_or(homing);
         tls |= *field == *TLS_FIELD;
-        joining |= *field == *JOINING_FIELD;
+        is_joining |= *field == *JOINING_FIELD;
+        if *field == *UPGRADED_FIELD {
+            kind = JoinKind::Upgraded;
+        } else if *field == *STALLED_FIELD {
+            kind = JoinKind::Stalled;
+        }
         recalls |= *field == *RECALLS_FIELD;
     }
     Ok(Command::Version {
         minor,
         homing,
         tls,
-        joining,
+        joining: is_joining.then_some(kind),
         recalls,
     })
 }

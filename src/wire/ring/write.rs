@@ -7,8 +7,9 @@ use thiserror::Error;
 use super::query::push_text;
 use super::{
     Broadcast, CONSISTENT_HASHING, Command, Drain, HOMING_FIELD, HandUser, HandUsers, Host,
-    JOINING_FIELD, Load, MAJOR, MAX_LINE, MINOR_OPTIONS, MINOR_STATE, MINOR_TAGS, MINOR_USER_TIME,
-    MemberId, Moved, Origin, PROTOCOL, RECALLS_FIELD, RingLevel, Settings, Sync, TLS_FIELD,
+    JOINING_FIELD, JoinKind, Load, MAJOR, MAX_LINE, MINOR_OPTIONS, MINOR_STATE, MINOR_TAGS,
+    MINOR_USER_TIME, MemberId, Moved, Origin, PROTOCOL, RECALLS_FIELD, RingLevel, STALLED_FIELD,
+    Settings, Sync, TLS_FIELD, UPGRADED_FIELD,
 };
 use crate::identity::BackendId;
 use crate::ip_text::{Quad, ip_text};
@@ -95,7 +96,19 @@ impl Command<'_> {
                 tls,
                 joining,
                 recalls,
-            } => push_version((*minor, *homing), [*tls, *joining, *recalls], out),
+            } => {
+                let fields = [
+                    tls.then_some(TLS_FIELD),
+                    joining.map(|_| JOINING_FIELD),
+                    recalls.then_some(RECALLS_FIELD),
+                    (*joining == Some(JoinKind::Upgraded)).then_some(UPGRADED_FIELD),
+                    (*joining == Some(JoinKind::Stalled)).then_some(STALLED_FIELD),
+                ];
+                push_version(*minor, *homing, out);
+                for field in fields.into_iter().flatten() {
+                    raw(field, out);
+                }
+            }
             Command::Me { id, time } => {
                 named(b"ME", *id, out);
                 time.iter().for_each(|time| push_field(*time, out));
@@ -299,7 +312,7 @@ fn push_host(host: &Host<'_>, whole: bool, out: &mut Vec<u8>) {
     push_text(host.name.as_deref().unwrap_or_default(), out);
 }
 
-fn push_version((minor, homing): (u32, u32), flags: [bool; 3], out: &mut Vec<u8>) {
+fn push_version(minor: u32, homing: u32, out: &mut Vec<u8>) {
     word(b"VERSION", out);
     raw(PROTOCOL, out);
     push_field(MAJOR, out);
@@ -307,10 +320,6 @@ fn push_version((minor, homing): (u32, u32), flags: [bool; 3], out: &mut Vec<u8>
     if homing > 0 {
         raw(HOMING_FIELD, out);
         push_number(homing.into(), out);
-    }
-    let fields = [TLS_FIELD, JOINING_FIELD, RECALLS_FIELD];
-    for (field, _) in fields.iter().zip(flags).filter(|(_, is_set)| *is_set) {
-        raw(field, out);
     }
 }
 

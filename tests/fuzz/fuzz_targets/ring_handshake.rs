@@ -9,6 +9,7 @@ use homing::core::ring::{
 use homing::core::{Mono, TagId, UserKey, Wall};
 use homing::wire::identity::BackendId;
 use homing::wire::ring::{
+    JoinKind,
     AnswerPart, Broadcast as Line, Command, HandUser, HandUsers, Hash, Host, Load, MemberId,
     Origin, Query, QueryId, RingLevel, Role, Stamps, Sync, Versions,
 };
@@ -297,6 +298,7 @@ impl World<'_> {
             return;
         };
         let (version, who) = (self.script.below(64) as u32, self.proxy());
+        let kinds = [JoinKind::Ordinary, JoinKind::Upgraded, JoinKind::Stalled];
         let version = Command::Version {
             minor: version % 16,
             homing: if version & 16 == 0 {
@@ -305,7 +307,7 @@ impl World<'_> {
                 0
             },
             tls: version & 32 == 32,
-            joining: version & 8 == 8,
+            joining: (version & 8 == 8).then_some(kinds[version as usize % kinds.len()]),
             recalls: version & 16 == 16,
         };
         let me = Command::Me {

@@ -315,7 +315,7 @@ fn a_proxy_with_another_secret_or_an_unlisted_name_stays_out() {
 fn greeting(number: u8) -> String {
     let id = id(number).released_form();
     format!(
-        "VERSION\tdirector\t1\t9\thoming=16\ttls\nME\t{}\t{}\n",
+        "VERSION\tdirector\t1\t9\thoming=20\ttls\nME\t{}\t{}\n",
         id.ip(),
         id.port()
     )

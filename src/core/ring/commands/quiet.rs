@@ -290,5 +290,5 @@ pub(crate) fn is_quiet<T: Table>(
     let is_unseen = table.with(shard_of(user), |shard| {
         shard.has_unseen_sessions(user, tier.now().wall, tier.snapshot())
     });
-    !is_unseen && !tier.mesh.misses_right() && table.proxy().is_quiet(user, test, ends)
+    !is_unseen && !tier.mesh.misses_sessions() && table.proxy().is_quiet(user, test, ends)
 }

@@ -308,7 +308,7 @@ fn wake(plan: Plan, tier: &mut TierState) {
 /// Holds up new tasks of all users of a question here, and leaves out those who have one or may have one.
 fn leave_out_busy<T: Table>(question: &mut MayMove, tier: &TierState, table: &mut T) {
     let is_sure =
-        !tier.mesh.misses_right() && tier.is_handshaked() && table.proxy().knows_all_tasks();
+        !tier.mesh.misses_sessions() && tier.is_handshaked() && table.proxy().knows_all_tasks();
     question.users.retain(|&hash| {
         let Some(local) = table.proxy().stop_new_tasks(UserHash(hash.get())) else {
             return is_sure;

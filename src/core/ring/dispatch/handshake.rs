@@ -9,7 +9,7 @@ use crate::ring::driver::{ConnId, Level, LocalProxy, Table};
 use crate::ring::mesh::{PeerConnection, PeerVersion};
 use crate::ring::tier::{settings, takes_users};
 use crate::users::Shard;
-use homing_wire::ring::{Command, MINOR_TAGS, RingLevel, Role};
+use homing_wire::ring::{MINOR_TAGS, RingLevel, Role};
 
 impl Ring {
     pub(super) fn version_received(&mut self, id: ConnId, version: PeerVersion, offers_tls: bool) {
@@ -86,7 +86,7 @@ impl Ring {
                 // Logins see the peer's backends before it gets our DONE.
                 tier.refresh(table);
                 self.feed.repeat(id, tier);
-                tier.mesh.send(id, &Command::Done);
+                tier.mesh.finish_handshake(id);
                 tier.mesh.announce_joiner(id);
                 tier.mesh.assign_left(id);
             }

@@ -102,18 +102,21 @@ impl Ring {
                 recalls,
             } => {
                 // Two that have served alone have sessions of their own, as complete rings have.
-                let is_joining =
-                    joining || (recalls && !tier.mesh.standing().recalls(tier.now().mono));
+                let is_joining = joining.is_some()
+                    || (recalls && !tier.mesh.standing().recalls(tier.now().mono));
+                let level = RingLevel::announced(homing);
                 let version = PeerVersion {
                     minor,
-                    level: RingLevel::announced(homing),
+                    level,
                     is_joining,
+                    join_kind: joining.filter(|_| level >= RingLevel::HELD_DONE),
                 };
                 self.version_received(id, version, tls);
             }
             Command::Me { id: who, time } => tier.mesh.me_received(id, who, time),
             Command::Process(token) => tier.mesh.token_received(id, token),
-            Command::Options | Command::Keepalive => {}
+            Command::Options => tier.mesh.table_received(id),
+            Command::Keepalive => {}
             Command::Settings(theirs) => {
                 settings::received(id, &theirs, tier);
                 if let Some(rules) = &mut self.rules {

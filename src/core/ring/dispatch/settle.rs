@@ -16,6 +16,7 @@ impl Ring {
         }
         self.follow_mesh(table);
         self.follow_refusals(table);
+        self.follow_stalled_handshake(table);
         // A proxy that finds itself alone is synced, so commands that waited for that can run. Each pass runs at
         // least one of a bounded number.
         loop {
@@ -93,6 +94,7 @@ impl Ring {
 
     /// The neighbours are now those of the end of this input. Whatever waits for one, or depends on one, follows.
     fn adapt_to_neighbours<T: Table>(&mut self, table: &mut T) {
+        self.tier.mesh.send_held_done();
         self.finish_rejoining(table);
         if self.tier.watch_informant(table) {
             self.moves.void_old(&mut self.tier, table);

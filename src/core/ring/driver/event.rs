@@ -288,9 +288,9 @@ impl Event {
             Event::Notice(Notice::NotExcluded) => Level::Info,
             Event::Notice(Notice::PromiseVoid(_)) => Level::Error,
             Event::Notice(Notice::LeaseExpired | Notice::CannotFence) => Level::Error,
-            Event::Notice(Notice::Stalled(_) | Notice::Unfenced | Notice::Tunnel(_)) => {
-                Level::Warning
-            }
+            Event::Notice(
+                Notice::Stalled(_) | Notice::TableStalled(_) | Notice::Unfenced | Notice::Tunnel(_),
+            ) => Level::Warning,
             Event::Tag(_, event) => event.level(),
             Event::Locator(event) => event.level(),
             Event::Closed { level, .. } => *level,
@@ -337,7 +337,9 @@ impl Event {
             Event::Repair(_) => "repair",
             Event::Member(..) => "member",
             Event::Ordered(change) => change.cause(),
-            Event::Notice(Notice::Stalled(_) | Notice::CaughtUp) => "stall",
+            Event::Notice(Notice::Stalled(_) | Notice::TableStalled(_) | Notice::CaughtUp) => {
+                "stall"
+            }
             Event::Notice(Notice::Tunnel(_)) => "tunnel",
             Event::Notice(Notice::Excluded | Notice::NotExcluded) => "excluded",
             Event::Notice(_) => "fencing",

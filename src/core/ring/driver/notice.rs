@@ -9,6 +9,8 @@ use homing_wire::ring::MemberId;
 pub enum Notice {
     /// The process has stood still for this many seconds, and joins the ring again.
     Stalled(u64),
+    /// This proxy is joining, and the handshake with that one has stalled.
+    TableStalled(MemberId),
     /// The process serves again.
     CaughtUp,
     /// A majority has granted a lease, and there was none.
@@ -73,6 +75,11 @@ impl fmt::Display for Notice {
             Notice::Stalled(seconds) => write!(
                 f,
                 "this process stalled for {seconds} s: sessions and logins wait until it has joined the ring again"
+            ),
+            Notice::TableStalled(peer) => write!(
+                f,
+                "the transfer of the user table between this proxy and {peer} has stalled: sessions and logins wait \
+                 until this one has joined the ring. If that lasts, check the MTU and the packet loss between them"
             ),
             Notice::CaughtUp => f.write_str("sessions and logins go on"),
             Notice::LeaseGranted => {

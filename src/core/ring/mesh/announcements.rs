@@ -178,13 +178,13 @@ mod tests {
             minor: MINOR,
             homing: RingLevel::USERS as u32,
             tls: false,
-            joining: false,
+            joining: None,
             recalls: false,
         });
         peer.accept_version(PeerVersion {
             minor: MINOR,
             level: RingLevel::USERS,
-            is_joining: false,
+            ..PeerVersion::default()
         });
         connections.insert(ConnId(1), peer);
         for &news in all {

@@ -96,7 +96,7 @@ impl Mesh {
             minor: MINOR,
             homing: RingLevel::OWN as u32,
             tls: offers_tls,
-            joining: !self.standing.is_handshaked(),
+            joining: self.join_kind(),
             recalls: self.standing.recalls(self.now.mono),
         };
         let me = Command::Me {
@@ -209,16 +209,16 @@ impl Mesh {
     }
 
     /// All our users are written to a proxy that we have dialled. Sends the end of the handshake.
-    pub fn send_done(&mut self, id: ConnId) {
+    pub fn end_table(&mut self, id: ConnId) {
         let Some(peer) = self.connections.get_mut(id) else {
             return;
         };
-        peer.await_done(self.now.mono);
         // An older peer cannot say whether it hashes consistently, and is never done.
-        if peer.context().peer_minor >= MINOR_OPTIONS {
-            self.send(id, &Command::Options);
-            self.send(id, &Command::Done);
+        if peer.context().peer_minor < MINOR_OPTIONS {
+            return peer.await_done(self.now.mono);
         }
+        self.send(id, &Command::Options);
+        self.finish_handshake(id);
     }
 
     /// Handles a received DONE line. Returns which side of the connection this proxy is.

@@ -182,7 +182,7 @@ impl Mesh {
             member.reached();
         }
         self.name_to_older_proxies(who, sender);
-        if self.is_better_than_right(who) {
+        if self.is_worth_dialling(who) {
             self.dial_better(who);
         }
     }

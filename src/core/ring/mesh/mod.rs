@@ -9,6 +9,7 @@
 //! | `connection`, `connections` | one connection; all of them |
 //! | `sending`, `announcements` | lines to one peer or to all; users that wait to be announced |
 //! | `greeting` | VERSION, TLS and ME |
+//! | `joining` | when a joining proxy says DONE; handshakes that stall |
 //! | `neighbours` | who is the left and the right, CONNECT |
 //! | `closing` | the end of a connection |
 //! | `search` | dialling for a right, and being alone |
@@ -37,6 +38,7 @@ mod connection;
 mod connections;
 pub(crate) mod flood;
 mod greeting;
+mod joining;
 mod membership;
 mod names;
 mod neighbours;
@@ -51,6 +53,7 @@ mod tunnel;
 pub(crate) use announcements::News;
 pub(crate) use connection::{Exchange, HomeTransfer, PeerConnection, PeerVersion};
 use connections::Connections;
+use joining::Joining;
 use processes::Processes;
 pub(crate) use standing::Standing;
 
@@ -77,6 +80,7 @@ pub(crate) struct Mesh {
     left: Option<ConnId>,
     right: Option<ConnId>,
     standing: Standing,
+    joining: Joining,
     processes: Processes,
     /// The list is that of the voters, and no line of a single proxy changes it.
     is_list_fixed: bool,
@@ -112,6 +116,7 @@ impl Mesh {
     pub fn new(members: Members, limits: Limits, first_number: u32, now: Now) -> Mesh {
         Mesh {
             standing: Standing::at_start(members.iter().len() > 1, now.wall),
+            joining: Joining::default(),
             members,
             processes: Processes::new(first_number),
             is_list_fixed: false,

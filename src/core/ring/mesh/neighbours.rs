@@ -8,7 +8,7 @@ use super::connection::PeerConnection;
 use super::{Mesh, MeshEvent};
 use crate::ring::driver::{ConnId, Event, Level, Notice, Table};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Command, MemberId, RingLevel};
+use homing_wire::ring::{Command, JoinKind, MemberId, RingLevel};
 
 /// A peer whose CONNECT was not followed is left after this long, so that it can close the connection itself.
 const REFUSED_CONNECT_PAUSE: Duration = Duration::from_secs(1);
@@ -187,6 +187,7 @@ impl Mesh {
             return self.close(id, &error.to_string(), Level::Warning);
         }
         peer.admit_as(who);
+        let has_stalled = peer.join_kind() == Some(JoinKind::Stalled);
         self.members.restarted(who);
         if let Some(member) = self.members.get_mut(who) {
             member.removed = false;
@@ -208,7 +209,10 @@ impl Mesh {
             }
             Some((left, old)) if old == who => self.close(left, REPLACED, Level::Info),
             Some((left, old)) if self.members.is_better_left(who, old) => {
-                self.send(left, &Command::Connect(who));
+                // CONNECT would cost a left that is joining its right, at each attempt. JOINED tells it too.
+                if !has_stalled || !self.peer_knows(left, RingLevel::HELD_DONE) {
+                    self.send(left, &Command::Connect(who));
+                }
             }
             Some((left, _)) => {
                 if let Some(peer) = self.connections.get_mut(left) {

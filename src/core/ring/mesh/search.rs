@@ -9,7 +9,7 @@ use crate::Mono;
 use crate::members::Unreachable;
 use crate::ring::driver::{ConnId, Event, Level, Output};
 use crate::ring::timers::Timer;
-use homing_wire::ring::{MINOR, MemberId};
+use homing_wire::ring::{JoinKind, MINOR, MemberId};
 
 /// The pause between rounds of dialling in the first seconds.
 const GRACE_PAUSE: Duration = Duration::from_secs(1);
@@ -40,7 +40,7 @@ impl Mesh {
         let dialled = self.connections.values().filter(|peer| peer.is_dialler());
         let patience = self.patience();
         let until = dialled
-            .map(|peer| peer.answer_expected_until(patience))
+            .map(|peer| peer.answer_expected_until(patience, self.standing.is_handshaked()))
             .max();
         until.filter(|&until| until > self.now.mono)
     }
@@ -152,6 +152,18 @@ impl Mesh {
             .is_some_and(|right| self.members.is_better_right(member, right))
     }
 
+    /// Whether this member should be dialled beside the right, or beside a worse proxy that is being sent the table.
+    pub(super) fn is_worth_dialling(&self, member: MemberId) -> bool {
+        let is_worse = |peer: &PeerConnection| {
+            let is_worse = |other| self.members.is_better_right(member, other);
+            peer.exchange().has_our_backends && peer.member().is_some_and(is_worse)
+        };
+        self.is_better_than_right(member)
+            || self.right.is_none()
+                && self.standing.is_handshaked()
+                && self.connections.any(is_worse)
+    }
+
     /// A dial has failed.
     pub fn dial_failed(&mut self, id: ConnId) {
         self.note_rejection(id, None);
@@ -171,9 +183,13 @@ impl Mesh {
     }
 
     /// Whether this proxy may serve alone. Not with fencing, not beside a majority that refuses this proxy, and not
-    /// apart from a left that is alive: a tunnel can close the ring through it.
+    /// apart from a left that is alive: a tunnel can close the ring through it. A handshake that has stalled shows
+    /// another proxy too.
     pub fn may_serve_alone(&self) -> bool {
-        !self.standing.needs_majority() && !self.left_can_carry() && !self.is_refused_by_majority()
+        self.join_kind() != Some(JoinKind::Stalled)
+            && !self.standing.needs_majority()
+            && !self.left_can_carry()
+            && !self.is_refused_by_majority()
     }
 
     /// Nobody can be dialled. Those who dialled us are presumed to be gone as well: a ring that passes lines on in one

@@ -13,7 +13,7 @@ use super::driver::{
     CommandError, ConnId, Event, Flush, FlushResult, Kick, LocalProxy, Output, Table,
 };
 use super::leases::{Barrier, EndingSessions};
-use super::mesh::{Mesh, PeerConnection};
+use super::mesh::Mesh;
 use super::tier::TierState;
 use super::timers::Timer;
 use crate::backends::{Backend, BackendError};
@@ -197,7 +197,7 @@ impl UserMoves {
             stamp: line.stamp,
         };
         tier.mesh.forward(broadcast, Some(origin), sender);
-        if has_serving_joiner(tier) {
+        if tier.mesh.has_serving_joiner() {
             self.joiner_moves.entry(hash).or_insert(false);
         }
         // Without room for the user there is nothing to end here, but the others count on us.
@@ -434,7 +434,7 @@ impl UserMoves {
 
     /// Sends the USER-KILLED lines that have waited for a joining proxy, once it has joined or gone.
     pub fn release_joiner_moves(&mut self, tier: &mut TierState) {
-        if self.joiner_moves.is_empty() || has_serving_joiner(tier) {
+        if self.joiner_moves.is_empty() || tier.mesh.has_serving_joiner() {
             return;
         }
         for (hash, waits) in std::mem::take(&mut self.joiner_moves) {
@@ -472,14 +472,6 @@ fn serving<T: Table>(id: BackendId, tier: &mut TierState, table: &mut T) -> Opti
     backend
         .filter(|backend| tier.snapshot().serves(backend.slot))
         .cloned()
-}
-
-/// Whether a proxy may serve by our handshake before its end. With fencing it has no lease yet.
-fn has_serving_joiner(tier: &TierState) -> bool {
-    let joins = |peer: &PeerConnection| {
-        peer.is_joining() && peer.exchange().has_our_backends && !peer.is_established()
-    };
-    !tier.has_fencing() && tier.is_handshaked() && tier.mesh.has_connection(joins)
 }
 
 /// A user's move is over, and nothing holds it.

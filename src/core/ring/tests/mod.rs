@@ -473,10 +473,10 @@ impl World {
             };
             let mut text = String::from_utf8(bytes).unwrap();
             if self.plain {
-                text = text.replace("\thoming=16", "");
+                text = text.replace("\thoming=20", "");
             }
             if self.older == Some(node) || self.older == Some(other) {
-                text = text.replace("\thoming=16", "\thoming=2");
+                text = text.replace("\thoming=20", "\thoming=2");
             }
             if let Some((held, words)) = self.held_back
                 && (held == other || held == node)

@@ -476,7 +476,7 @@ fn nothing_plain_counts_once_tls_was_offered() {
     world.input(0, Input::Secured(dialled));
     let greeting = written(&mut world, dialled);
     assert!(
-        greeting.starts_with("VERSION\tdirector\t1\t9\thoming=16\tjoining\nME\t"),
+        greeting.starts_with("VERSION\tdirector\t1\t9\thoming=20\tjoining\nME\t"),
         "{greeting}"
     );
     world.input(
@@ -500,7 +500,7 @@ fn nobody_hears_of_the_ring_before_tls_was_chosen() {
     world.input(0, Input::Secured(accepted));
     let greeting = written(&mut world, accepted);
     assert!(
-        greeting.starts_with("VERSION\tdirector\t1\t9\thoming=16\tjoining\nME\t"),
+        greeting.starts_with("VERSION\tdirector\t1\t9\thoming=20\tjoining\nME\t"),
         "{greeting}"
     );
 }

@@ -45,6 +45,7 @@ impl TierState {
     /// This process continues one whose SYNCs may still be on their way.
     pub fn follow_predecessor(&mut self) {
         self.rounds.follow_predecessor();
+        self.mesh.follow_predecessor();
     }
 
     /// The ring has other members than before. Asks them whether they agree.

@@ -53,8 +53,10 @@ impl Feed {
                 && peer.exchange().has_our_backends
         };
         for id in tier.mesh.connection_ids(may_lack_users) {
+            let peer = tier.mesh.connection(id);
+            let holds_done = peer.is_some_and(|peer| peer.owes_done().is_some());
             if let Some(exchange) = tier.mesh.exchange_mut(id) {
-                exchange.repeats_users |= exchange.next_shard.is_none();
+                exchange.repeats_users |= exchange.next_shard.is_none() && !holds_done;
             }
             self.begin(id, &mut tier.mesh);
         }
@@ -94,7 +96,7 @@ fn write_slice<T: Table>(id: ConnId, moves: &UserMoves, tier: &mut TierState, ta
         }
         if shard == SHARDS {
             if !is_repeated {
-                tier.mesh.send_done(id);
+                tier.mesh.end_table(id);
             }
             return;
         }

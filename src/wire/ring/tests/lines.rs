@@ -403,7 +403,7 @@ fn versions_and_options() {
             minor: 12,
             homing: 0,
             tls: false,
-            joining: false,
+            joining: None,
             recalls: false,
         })
     );

@@ -97,12 +97,21 @@ fn a_sync() -> impl Strategy<Value = Sync> {
     })
 }
 
+fn a_join_kind() -> impl Strategy<Value = JoinKind> {
+    prop::sample::select(&[JoinKind::Ordinary, JoinKind::Upgraded, JoinKind::Stalled][..])
+}
+
 fn a_handshake_line() -> BoxedStrategy<(Command<'static>, Stage)> {
     prop_oneof![
         (an_id(), prop::option::of(a_time()))
             .prop_map(|(id, time)| (Command::Me { id, time }, Stage::Me)),
-        (any::<u32>(), any::<u32>(), any::<[bool; 3]>()).prop_map(
-            |(minor, homing, [tls, joining, recalls])| {
+        (
+            any::<u32>(),
+            any::<u32>(),
+            any::<[bool; 2]>(),
+            prop::option::of(a_join_kind())
+        )
+            .prop_map(|(minor, homing, [tls, recalls], joining)| {
                 let version = Command::Version {
                     minor,
                     homing,
@@ -111,8 +120,7 @@ fn a_handshake_line() -> BoxedStrategy<(Command<'static>, Stage)> {
                     recalls,
                 };
                 (version, Stage::Version)
-            }
-        ),
+            }),
         Just((Command::Options, Stage::Handshake)),
         any::<bool>().prop_map(|flag| (Command::HostHandStart(flag), Stage::Handshake)),
         any::<bool>().prop_map(|flag| (Command::HostHandEnd(flag), Stage::Hosts)),

@@ -134,6 +134,38 @@ impl PeerConnection {
         self.all_users_sent = Some(now);
     }
 
+    /// Only DONE is left of our side of the handshake.
+    pub fn owe_done(&mut self, now: Mono) {
+        self.owes_done = Some(now);
+        self.round_trip = None;
+    }
+
+    /// What the last PING took, if it was sent behind the table while DONE was held back.
+    pub fn round_trip(&self) -> Option<Duration> {
+        self.round_trip
+    }
+
+    /// Since when our DONE is held back.
+    pub fn owes_done(&self) -> Option<Mono> {
+        self.owes_done
+    }
+
+    pub fn done_sent(&mut self, now: Mono) {
+        self.owes_done = None;
+        if self.is_dialler() {
+            self.await_done(now);
+        }
+    }
+
+    pub fn table_received(&mut self) {
+        self.has_sent_table = true;
+    }
+
+    /// Whether the peer has dialled us, and has sent the last of its users.
+    pub fn has_sent_table(&self) -> bool {
+        self.has_sent_table
+    }
+
     /// Handles a received DONE line. Returns which side of the connection this proxy is.
     pub fn establish(&mut self, now: Mono) -> Role {
         self.established = Some(now);

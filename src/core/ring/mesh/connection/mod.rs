@@ -17,7 +17,9 @@ use crate::Mono;
 use crate::ring::driver::ConnId;
 use homing_wire::identity::BackendId;
 use homing_wire::line::Splitter;
-use homing_wire::ring::{Context, MemberId, ProcessToken, RingLevel, Role, Settings, Stage};
+use homing_wire::ring::{
+    Context, JoinKind, MemberId, ProcessToken, RingLevel, Role, Settings, Stage,
+};
 
 mod handshake;
 mod keepalive;
@@ -39,6 +41,8 @@ pub(crate) struct PeerVersion {
     pub level: RingLevel,
     /// The peer was in no complete ring. It has what it remembers and, if it has served alone, sessions.
     pub is_joining: bool,
+    /// How the peer joins. `None`: it does not, or its level does not say.
+    pub join_kind: Option<JoinKind>,
 }
 
 /// The home records that a peer has asked for.
@@ -163,6 +167,12 @@ pub(crate) struct PeerConnection {
     displaced: Option<Mono>,
     /// When the last of all our users was written.
     all_users_sent: Option<Mono>,
+    /// Since when our side of the handshake is complete but for DONE.
+    owes_done: Option<Mono>,
+    /// What the last PING took that was sent since then.
+    round_trip: Option<Duration>,
+    /// The dialler has sent the last of its users.
+    has_sent_table: bool,
 }
 
 impl PeerConnection {
@@ -204,6 +214,9 @@ impl PeerConnection {
             close_at: None,
             displaced: None,
             all_users_sent: None,
+            owes_done: None,
+            round_trip: None,
+            has_sent_table: false,
         }
     }
 
@@ -268,6 +281,11 @@ impl PeerConnection {
     /// Whether the peer was in no complete ring when it sent VERSION.
     pub fn is_joining(&self) -> bool {
         self.version.is_joining
+    }
+
+    /// As in [`PeerVersion`].
+    pub fn join_kind(&self) -> Option<JoinKind> {
+        self.version.join_kind
     }
 
     /// The proxy that was dialled, or that ME has named.

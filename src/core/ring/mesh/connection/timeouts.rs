@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::PeerConnection;
 use crate::Mono;
 use crate::ring::driver::{ConnId, Limits, Now};
-use homing_wire::ring::{Load, RingLevel, Role};
+use homing_wire::ring::{JoinKind, Load, RingLevel, Role};
 
 /// The wait for a TCP connection. The kernel has asked three times by then.
 const DIAL_LIMIT: Duration = Duration::from_secs(4);
@@ -117,6 +117,11 @@ impl PeerConnection {
         self.last_input
     }
 
+    /// When something last came in or, of our users, went out.
+    pub fn last_progress(&self) -> Mono {
+        self.progress
+    }
+
     /// The peer has room for more of our users, so its handshake has not stalled.
     pub fn note_progress(&mut self, now: Mono) {
         self.progress = now;
@@ -146,6 +151,9 @@ impl PeerConnection {
     pub fn pong_received(&mut self, load: Option<Load>, now: Now) -> Option<Pong> {
         let sent = self.ping.take()?;
         self.tally.ping = now.mono.duration_since(sent);
+        if self.owes_done.is_some_and(|since| since <= sent) {
+            self.round_trip = Some(self.tally.ping);
+        }
         if load.is_none() {
             self.clock.stop_measuring();
         }
@@ -219,8 +227,15 @@ impl PeerConnection {
     }
 
     /// Until when a proxy that was dialled is the only one that is waited for. `patience` is the time for its ME.
-    pub fn answer_expected_until(&self, patience: Duration) -> Mono {
+    /// `is_in_ring`: this proxy is in a complete ring, which need not wait for one that joins.
+    pub fn answer_expected_until(&self, patience: Duration, is_in_ring: bool) -> Mono {
+        let is_passed_by = match self.join_kind() {
+            Some(JoinKind::Ordinary) => is_in_ring,
+            Some(JoinKind::Stalled) => true,
+            Some(JoinKind::Upgraded) | None => false,
+        };
         match self.is_introduced() {
+            true if is_passed_by => self.since + ANSWER,
             true => self.progress + STANDSTILL,
             // The dial before it has had that time.
             false if self.tunnel.is_some() => self.since,
@@ -280,7 +295,10 @@ impl PeerConnection {
             Role::Dialler => DIALLER_LIMIT,
         };
         let silent = self.progress + limit;
-        let users_sent = self.all_users_sent.filter(|_| !self.is_established());
+        let may_hold_done = self.join_kind().is_some_and(JoinKind::holds_done);
+        let users_sent = self
+            .all_users_sent
+            .filter(|_| !self.is_established() && !may_hold_done);
         let end = users_sent.map_or(silent, |at| silent.min(at + DONE_LIMIT));
         let end = Timeout::new(end, Due::GiveUp("Handshake timeout"));
         let Some(ping) = self.ping else {
