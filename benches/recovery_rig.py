@@ -1,10 +1,12 @@
 """What the cases of recovery.py share: a network namespace with mock backends, proxies and load generators."""
 
+import concurrent.futures
 import contextlib
 import ctypes
 import dataclasses
 import http.client
 import ipaddress
+import itertools
 import json
 import os
 import pathlib
@@ -33,6 +35,8 @@ CLIENT_TIMEOUT = 30
 BATCH = 20_000
 # New users that fit into the ring's output buffer. The table is filled far faster than by logins.
 MAX_UNSENT = 10 * BATCH
+# Seconds between two new users at a proxy.
+NEW_USER_PAUSE = 0.2
 PROXY = """
 backends = "{backends}"
 user = "nobody"
@@ -275,6 +279,39 @@ class HeldSessions(Generator):
     def result(self) -> Any:
         self.pipe.close()
         return super().result()
+
+
+class NewUsers:
+    """Looks up one unknown user after another at each proxy. A lookup that fails is repeated."""
+
+    def __init__(self, site: Site, proxies: list[Proxy]) -> None:
+        self.is_over = threading.Event()
+        threads = concurrent.futures.ThreadPoolExecutor(len(proxies))
+        site.callback(self.is_over.set)
+        self.waits = [threads.submit(self.look_up, proxy) for proxy in proxies]
+        threads.shutdown(wait=False)
+
+    def look_up(self, proxy: Proxy) -> float:
+        """Returns the longest wait of a user at this proxy."""
+        longest, placed, began = 0.0, 0, time.monotonic()
+        with connect(proxy.folder / "authreply") as connection, connection.makefile() as replies:
+            connection.sendall(b"VERSION\tdirector-authreply-client\t1\t0\n")
+            replies.readline()
+            for number in itertools.takewhile(lambda _: not self.is_over.is_set(), itertools.count(1)):
+                connection.sendall(f"OK\t{number}\tuser=new{placed}.{proxy.address}\tproxy\n".encode())
+                is_placed = "\thost=" in replies.readline()
+                longest = max(longest, time.monotonic() - began)
+                time.sleep(NEW_USER_PAUSE)
+                if is_placed:
+                    placed, began = placed + 1, time.monotonic()
+        if not placed:
+            raise CaseFailed(f"{proxy.address} has placed no new user")
+        return longest
+
+    def longest_wait(self) -> float:
+        """Ends the lookups. Returns the seconds that the slowest user has waited for a backend."""
+        self.is_over.set()
+        return max(wait.result() for wait in self.waits)
 
 
 @dataclasses.dataclass

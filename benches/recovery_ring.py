@@ -1,5 +1,6 @@
 """The cases of recovery.py in which proxies vanish, join, are upgraded or are scraped."""
 
+import contextlib
 import dataclasses
 import json
 import re
@@ -12,6 +13,7 @@ from recovery_rig import (
     RING_PORT,
     Generator,
     HeldSessions,
+    NewUsers,
     Programs,
     Proxy,
     Row,
@@ -31,6 +33,7 @@ TABLE_SECONDS = 30
 WATCH_SECONDS = 35
 MIN_LEASE_SECONDS = 8
 MAX_STALL_SECONDS = 2
+MAX_NEW_USER_SECONDS = 5
 MAX_KB_PER_SECOND = 300
 SCRAPE_SECONDS = 15
 
@@ -45,9 +48,18 @@ def narrow_link(address: str, users: int) -> None:
         *(f"{to_proxy} match ip {end} {RING_PORT} 0xffff flowid 1:1" for end in ("sport", "dport")))
 
 
-def watch_leases(case: "Vanish | SlowJoin", site: Site, staying: list[Proxy], fault: Callable[[], None]) -> Row:
-    """Holds sessions at the proxies that stay, from before the fault until their ring is synced again."""
+def is_synced(proxy: Proxy) -> bool:
+    """False also while the proxy does not listen yet."""
+    with contextlib.suppress(OSError):
+        return bool(proxy.status()["synced"])
+    return False
+
+
+def watch_leases(case: "Vanish | SlowJoin", site: Site, staying: list[Proxy], fault: Callable[[], None],
+                 joiner: Proxy | None = None) -> Row:
+    """Holds sessions and places new users at the proxies that stay, from before the fault until the ring is synced."""
     held = HeldSessions(site, [proxy.address for proxy in staying], names(range(SESSIONS)))
+    new_users = NewUsers(site, staying)
     fault()
     began = time.monotonic()
     leases: list[int] = []
@@ -57,18 +69,21 @@ def watch_leases(case: "Vanish | SlowJoin", site: Site, staying: list[Proxy], fa
         statuses = [proxy.status() for proxy in staying]
         leases.extend(status["logins"]["fencing"]["lease_seconds"] for status in statuses)
         seconds = time.monotonic() - began
-        if not all(status["synced"] for status in statuses):
+        if not all(status["synced"] for status in statuses) or (joiner and not is_synced(joiner)):
             unsynced.append(seconds)
         return seconds > max(WATCH_SECONDS, unsynced[-1] + 5)
 
     wait_until("the ring is synced", is_over)
-    lost = held.result()["sessions"]["lost"]
+    wait, lost = new_users.longest_wait(), held.result()["sessions"]["lost"]
     row = Row({"proxies": str(case), "users": f"{case.users:,}", "ring synced after": f"{unsynced[-1]:.0f} s",
-               "shortest lease": f"{min(leases)} s", "sessions lost": f"{lost} of {SESSIONS}"})
+               "shortest lease": f"{min(leases)} s", "sessions lost": f"{lost} of {SESSIONS}",
+               "new users wait": f"{wait:.1f} s"})
     row.expect(lost == 0, "no session ends")
     row.expect(site.conflicts() == 0, "no user is on two backends")
     if isinstance(case, SlowJoin):
         row.expect(min(leases) > MIN_LEASE_SECONDS, f"the leases stay above {MIN_LEASE_SECONDS} s")
+        if not case.is_upgrade and not site.programs.beside:
+            row.expect(wait <= MAX_NEW_USER_SECONDS, f"a new user waits {MAX_NEW_USER_SECONDS} s at most")
     return row
 
 
@@ -127,7 +142,7 @@ class SlowJoin:
                 joiner.process.wait(60)
                 joiner.start()
 
-            return watch_leases(self, site, staying, joiner.upgrade if self.is_upgrade else restart)
+            return watch_leases(self, site, staying, joiner.upgrade if self.is_upgrade else restart, joiner)
 
 
 @dataclasses.dataclass(frozen=True)

@@ -42,6 +42,8 @@ enum Scenario {
     Slow,
     /// Large packets to the proxy are lost.
     WrongMtuInbound,
+    /// Large packets from the proxy are lost. With fencing it cannot pass the table on.
+    WrongMtuOutbound,
     /// Large packets are lost only between the proxy and its left.
     WrongMtuAtLeft,
     /// The same with TLS, so that these two never greet each other.
@@ -50,10 +52,11 @@ enum Scenario {
     SlowBesideOlder,
 }
 
-const SCENARIOS: [Scenario; 6] = [
+const SCENARIOS: [Scenario; 7] = [
     Scenario::WrongMtu,
     Scenario::Slow,
     Scenario::WrongMtuInbound,
+    Scenario::WrongMtuOutbound,
     Scenario::WrongMtuAtLeft,
     Scenario::HangingTlsAtLeft,
     Scenario::SlowBesideOlder,
@@ -117,6 +120,10 @@ impl SlowJoin<'_> {
                 let inbound = others.map(|&other| (other, joiner));
                 topology.loses_large.extend(inbound)
             }
+            Scenario::WrongMtuOutbound => {
+                let outbound = others.map(|&other| (joiner, other));
+                topology.loses_large.extend(outbound)
+            }
             Scenario::WrongMtuAtLeft | Scenario::HangingTlsAtLeft => {
                 topology.loses_large.extend(both_ways(&left))
             }
@@ -128,7 +135,9 @@ impl SlowJoin<'_> {
         if absence < LONG_ABSENCE {
             self.watch(LONG_MOVE_TIME, false);
         }
-        self.watch(MOVE_TIME, true);
+        // A proxy that has the table answers lookups.
+        let has_table = self.scenario == Scenario::WrongMtuOutbound;
+        self.watch(if has_table { LONG_MOVE_TIME } else { MOVE_TIME }, true);
         // A proxy that some other one reaches may become a member while its left is away.
         let is_cut_off = matches!(
             self.scenario,
@@ -240,8 +249,12 @@ impl SlowJoin<'_> {
 
 /// Odd seeds have fencing. The seed draws the size of the ring, and the place of the proxy that starts.
 pub fn run(seed: u64, bug: Option<Bug>, print: bool) -> Outcome {
-    let scenario = SCENARIOS[usize::try_from(seed / 2).unwrap() % SCENARIOS.len()];
     let fencing = seed % 2 == 1;
+    let scenario = match SCENARIOS[usize::try_from(seed / 2).unwrap() % SCENARIOS.len()] {
+        // The proxy would become a member whose link is bad.
+        Scenario::WrongMtuOutbound if !fencing => Scenario::Slow,
+        scenario => scenario,
+    };
     let mut rng = Rng::new(seed ^ 0x5107_1019);
     // One proxy of two is no majority. Without fencing it serves alone, and so does one that nobody can greet.
     let may_be_two = !fencing && scenario != Scenario::HangingTlsAtLeft;

@@ -9,9 +9,8 @@ use homing::core::ring::{
 use homing::core::{Mono, TagId, UserKey, Wall};
 use homing::wire::identity::BackendId;
 use homing::wire::ring::{
-    JoinKind,
-    AnswerPart, Broadcast as Line, Command, HandUser, HandUsers, Hash, Host, Load, MemberId,
-    Origin, Query, QueryId, RingLevel, Role, Stamps, Sync, Versions,
+    AnswerPart, Broadcast as Line, Command, HandUser, HandUsers, Hash, Host, JoinKind, Load,
+    MemberId, Origin, Query, QueryId, RingLevel, Role, Stamps, Sync, Versions,
 };
 use homing_fuzz::{Machine, Script, backend, proxy, user};
 use libfuzzer_sys::fuzz_target;

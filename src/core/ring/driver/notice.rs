@@ -9,7 +9,7 @@ use homing_wire::ring::MemberId;
 pub enum Notice {
     /// The process has stood still for this many seconds, and joins the ring again.
     Stalled(u64),
-    /// This proxy is joining, and the handshake with that one has stalled.
+    /// This proxy is joining, and the user table from that one has stalled.
     TableStalled(MemberId),
     /// The process serves again.
     CaughtUp,
@@ -78,8 +78,8 @@ impl fmt::Display for Notice {
             ),
             Notice::TableStalled(peer) => write!(
                 f,
-                "the transfer of the user table between this proxy and {peer} has stalled: sessions and logins wait \
-                 until this one has joined the ring. If that lasts, check the MTU and the packet loss between them"
+                "the transfer of the user table from {peer} has stalled: sessions and logins wait until this proxy \
+                 has joined the ring. If that lasts, check the MTU and the packet loss between the two"
             ),
             Notice::CaughtUp => f.write_str("sessions and logins go on"),
             Notice::LeaseGranted => {

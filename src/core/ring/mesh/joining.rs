@@ -18,7 +18,7 @@ use homing_wire::ring::{Command, JoinKind, MemberId, RingLevel};
 const OTHER_SIDE: Duration = Duration::from_secs(3);
 /// The lines that have piled up behind the table must be through in this time, or new users would wait for them.
 const LONGEST_LAG: Duration = Duration::from_secs(2);
-/// A handshake without a byte for this long has stalled. Its dialler replaces it after 6 s at the earliest.
+/// A table without a byte for this long has stalled. Its dialler replaces it after 6 s at the earliest.
 const STALL: Duration = Duration::from_secs(5);
 /// How long a stall is remembered. The next attempt stalls sooner, if the link is still broken.
 const STALL_MEMORY: Duration = Duration::from_secs(30);
@@ -158,7 +158,7 @@ impl Mesh {
             peer.is_connected()
                 && peer.carrier().is_none()
                 && !peer.is_introduced()
-                && peer.last_progress() + ANSWER <= now
+                && peer.last_input() + ANSWER <= now
         };
         if self.connections.any(hangs) {
             self.joining.hung_until = now + STALL_MEMORY;
@@ -170,15 +170,10 @@ impl Mesh {
         peer.filter(|_| !is_known || self.right.is_some())
     }
 
-    /// When a handshake counts as stalled. `None`: no users are on their way in it, or this proxy does not depend on
-    /// it. A stall towards a right that joins too is left to that right.
+    /// When a peer's table counts as stalled. `None`: it is not on its way, or the left has sent one.
     fn stalls_at(&self, peer: &PeerConnection) -> Option<Mono> {
-        let is_awaited = if peer.is_dialler() {
-            self.right.is_none() && !peer.is_joining()
-        } else {
-            self.left.is_none() && !peer.has_sent_table()
-        };
-        (is_awaited && is_in_handshake(peer)).then(|| peer.last_progress() + STALL)
+        let is_coming = !peer.is_dialler() && is_in_handshake(peer) && !peer.has_sent_table();
+        (is_coming && self.left.is_none()).then(|| peer.last_input() + STALL)
     }
 
     fn next_join_deadline(&self) -> Option<Mono> {

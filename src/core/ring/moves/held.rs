@@ -72,13 +72,14 @@ impl UserMoves {
         }
     }
 
-    /// Without fencing: holds all moves while there is a left and no right. Such a proxy cannot send USER-KILLED, and
-    /// would end its moves unconfirmed.
+    /// Without fencing: holds all moves while there is a left or an informant, and no right. Such a proxy cannot send
+    /// USER-KILLED, and would end its moves unconfirmed.
     pub fn hold_at_gap<T: Table>(&mut self, tier: &mut TierState, table: &mut T) {
         if tier.has_fencing() {
             return;
         }
-        if tier.mesh.right().is_none() && tier.mesh.left_can_carry() {
+        let has_others = || tier.mesh.left_can_carry() || tier.mesh.informant().is_some();
+        if tier.mesh.right().is_none() && has_others() {
             self.hold_running(tier);
         } else if !can_call_roll(&tier.mesh) {
             self.release_all(tier, table);

@@ -340,10 +340,12 @@ impl UserMoves {
         }
         // Nearly always there is no move and no such backend, and the table need not be asked.
         let may_decide = has_fencing || tier.has_idle_backend() || self.log.get(key).is_some();
-        if !may_decide
-            || !tier.mesh.peer_knows(id, RingLevel::ROLL)
-            || matches!(past, StaleSide::Ours | StaleSide::Outdated)
-        {
+        if !may_decide || !tier.mesh.peer_knows(id, RingLevel::ROLL) {
+            return false;
+        }
+        // With an informant the log has only the ring's moves. One that came by the right may have overtaken this line.
+        let is_behind = matches!(past, StaleSide::Ours | StaleSide::Outdated);
+        if is_behind && tier.mesh.informant().is_none() {
             return false;
         }
         let entry = tier.entry_of(key, table);
@@ -354,7 +356,7 @@ impl UserMoves {
         if self.send_move(id, key, tier, table) {
             return true;
         }
-        if !is_certain(&entry, tier) {
+        if is_behind || !is_certain(&entry, tier) {
             return false;
         }
         // What a proxy with a lease has told counts more than what another joining proxy remembers.

@@ -329,6 +329,11 @@ impl Scripted {
         self.input(Input::Ended(conn));
     }
 
+    /// Answers PINGs on a connection from now on.
+    pub(super) fn awake(&mut self, conn: ConnId) {
+        self.alive.insert(conn);
+    }
+
     /// Stops answering PINGs on a connection.
     pub(super) fn silent(&mut self, conn: ConnId) {
         self.alive.remove(&conn);

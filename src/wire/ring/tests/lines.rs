@@ -407,6 +407,15 @@ fn versions_and_options() {
             recalls: false,
         })
     );
+    let kind = |line| match version(line) {
+        Ok(Command::Version { joining, .. }) => joining,
+        other => panic!("{other:?}"),
+    };
+    assert_eq!(kind(b"VERSION\tdirector\t1\t9\tstalled"), None);
+    let stalled = kind(b"VERSION\tdirector\t1\t9\tjoining\tstalled");
+    assert_eq!(stalled, Some(JoinKind::Stalled));
+    let upgraded = kind(b"VERSION\tdirector\t1\t9\tjoining\tupgraded");
+    assert_eq!(upgraded, Some(JoinKind::Upgraded));
     let wrong = version(b"VERSION\tdirector\t2\t0").expect_err("major");
     assert_eq!(wrong, RingError::WrongMajor { major: 2, minor: 0 });
     assert_eq!(wrong.verdict(), Verdict::Incompatible);

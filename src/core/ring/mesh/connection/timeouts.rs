@@ -117,11 +117,6 @@ impl PeerConnection {
         self.last_input
     }
 
-    /// When something last came in or, of our users, went out.
-    pub fn last_progress(&self) -> Mono {
-        self.progress
-    }
-
     /// The peer has room for more of our users, so its handshake has not stalled.
     pub fn note_progress(&mut self, now: Mono) {
         self.progress = now;

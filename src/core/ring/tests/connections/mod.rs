@@ -6,6 +6,7 @@ use super::*;
 
 mod dialling;
 mod handshakes;
+mod joining;
 mod membership;
 mod places;
 mod rewiring;
