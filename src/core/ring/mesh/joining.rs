@@ -20,7 +20,7 @@ const OTHER_SIDE: Duration = Duration::from_secs(3);
 const LONGEST_LAG: Duration = Duration::from_secs(2);
 /// A table without a byte for this long has stalled. Its dialler replaces it after 6 s at the earliest.
 const STALL: Duration = Duration::from_secs(5);
-/// How long a stall is remembered. The next attempt stalls sooner, if the link is still broken.
+/// How long a stall or a long handshake is remembered. The next attempt stalls sooner, if the link is still broken.
 const STALL_MEMORY: Duration = Duration::from_secs(30);
 /// After an upgrade the ring opens for this proxy at once, for as long as the old process's lease could last.
 const AFTER_UPGRADE: Duration = Duration::from_secs(30);
@@ -30,8 +30,10 @@ const AFTER_UPGRADE: Duration = Duration::from_secs(30);
 pub(super) struct Joining {
     upgraded_until: Mono,
     stalled_until: Mono,
-    /// Until then [`OTHER_SIDE`] does not apply. TCP has connected and then carried no more, so no tunnel will come.
-    hung_until: Mono,
+    /// Until then [`OTHER_SIDE`] does not limit the wait for a left. A long handshake has shown that its link is not cut.
+    left_expected_until: Mono,
+    /// The same for a right.
+    right_expected_until: Mono,
 }
 
 impl Mesh {
@@ -101,18 +103,18 @@ impl Mesh {
         let Some(peer) = self.connection(id) else {
             return false;
         };
-        let other_side = if peer.is_dialler() {
-            self.left
+        let (other_side, expected_until) = if peer.is_dialler() {
+            (self.left, self.joining.left_expected_until)
         } else {
-            self.right
+            (self.right, self.joining.right_expected_until)
         };
         if other_side.is_some() {
             return false;
         }
-        let has_stalled = self.join_kind() == Some(JoinKind::Stalled);
         // Among proxies that all join, one must be first. No link to or from a stalled one is made without a table.
         if peer.is_joining() {
-            let is_doubtful = has_stalled || peer.join_kind() == Some(JoinKind::Stalled);
+            let is_doubtful =
+                [self.join_kind(), peer.join_kind()].contains(&Some(JoinKind::Stalled));
             let has_table = self.connections.any(PeerConnection::has_sent_table);
             return peer.is_dialler() && is_doubtful && !has_table;
         }
@@ -120,8 +122,7 @@ impl Mesh {
             other.is_dialler() != peer.is_dialler() && is_in_handshake(other)
         };
         let now = self.now.mono;
-        has_stalled
-            || now < self.joining.hung_until
+        now < expected_until
             || self.connections.any(is_other_handshake)
             || peer.owes_done().is_some_and(|at| now < at + OTHER_SIDE)
     }
@@ -143,7 +144,7 @@ impl Mesh {
         }
     }
 
-    /// Notes the handshakes that hang or have stalled. Returns the peer of a stalled one if this proxy must stop serving
+    /// Notes the handshakes that are long or have stalled. Returns the peer of a stalled one if this proxy must stop serving
     /// and greet all others again: they do not know of the stall yet, or the right has taken this proxy in.
     pub fn take_stall(&mut self) -> Option<MemberId> {
         if self.standing.is_handshaked() {
@@ -153,15 +154,13 @@ impl Mesh {
             return None;
         }
         let now = self.now.mono;
-        // TLS needs large packets, so behind a wrong MTU not even ME arrives.
-        let hangs = |peer: &PeerConnection| {
-            peer.is_connected()
-                && peer.carrier().is_none()
-                && !peer.is_introduced()
-                && peer.last_input() + ANSWER <= now
-        };
-        if self.connections.any(hangs) {
-            self.joining.hung_until = now + STALL_MEMORY;
+        let is_long = |peer: &&PeerConnection| is_in_handshake(peer) && peer.age(now) >= ANSWER;
+        for peer in self.connections.values().filter(is_long) {
+            if peer.is_dialler() {
+                self.joining.right_expected_until = now + STALL_MEMORY;
+            } else {
+                self.joining.left_expected_until = now + STALL_MEMORY;
+            }
         }
         let has_stalled = |peer: &&PeerConnection| self.stalls_at(peer).is_some_and(|at| at <= now);
         let peer = self.connections.values().find(has_stalled)?.member();
@@ -173,7 +172,8 @@ impl Mesh {
     /// When a peer's table counts as stalled. `None`: it is not on its way, or the left has sent one.
     fn stalls_at(&self, peer: &PeerConnection) -> Option<Mono> {
         let is_coming = !peer.is_dialler() && is_in_handshake(peer) && !peer.has_sent_table();
-        (is_coming && self.left.is_none()).then(|| peer.last_input() + STALL)
+        (is_coming && peer.is_introduced() && self.left.is_none())
+            .then(|| peer.last_input() + STALL)
     }
 
     fn next_join_deadline(&self) -> Option<Mono> {
@@ -185,11 +185,17 @@ impl Mesh {
         let Joining {
             upgraded_until,
             stalled_until,
-            hung_until,
+            left_expected_until,
+            right_expected_until,
         } = self.joining;
+        let own = [
+            upgraded_until,
+            stalled_until,
+            left_expected_until,
+            right_expected_until,
+        ];
         let deadlines = self.connections.values().flat_map(of_peer).flatten();
-        let deadlines = deadlines.chain([upgraded_until, stalled_until, hung_until]);
-        deadlines.filter(|&at| at > self.now.mono).min()
+        deadlines.chain(own).filter(|&at| at > self.now.mono).min()
     }
 
     /// Whether a joining proxy may answer lookups by our handshake, although no line that goes round the ring passes it.
@@ -216,6 +222,8 @@ fn is_being_fed(peer: &PeerConnection) -> bool {
     peer.exchange().next_shard.is_some()
 }
 
+/// A socket counts from TCP on, since TLS gets no further behind a wrong MTU. A tunnel may lead nowhere until ME.
 fn is_in_handshake(peer: &PeerConnection) -> bool {
-    peer.is_introduced() && !peer.is_established() && !peer.is_sent_away()
+    let has_begun = peer.is_introduced() || peer.is_connected() && peer.carrier().is_none();
+    has_begun && !peer.is_established() && !peer.is_sent_away()
 }

@@ -148,7 +148,9 @@ impl UserMoves {
             backend: line.to,
             stamp,
         };
-        if (tier.has_fencing() || self.running.state(key).is_some())
+        // The lines of a joining proxy's two sides overtake each other.
+        let may_cross = self.running.state(key).is_some() || tier.mesh.informant().is_some();
+        if (tier.has_fencing() || may_cross)
             && let Some(known) = self.move_in_force(key, tier, table)
             && known.against(new).is_gt()
         {
@@ -343,10 +345,12 @@ impl UserMoves {
         if !may_decide || !tier.mesh.peer_knows(id, RingLevel::ROLL) {
             return false;
         }
-        // With an informant the log has only the ring's moves. One that came by the right may have overtaken this line.
-        let is_behind = matches!(past, StaleSide::Ours | StaleSide::Outdated);
-        if is_behind && tier.mesh.informant().is_none() {
-            return false;
+        if matches!(past, StaleSide::Ours | StaleSide::Outdated) {
+            // With an informant the log has only the ring's moves. One may have overtaken this line by the right.
+            let is_elsewhere = |logged: LoggedMove| tier.address_of(theirs) != Some(logged.backend);
+            return self.log.get(key).is_some_and(is_elsewhere)
+                && tier.mesh.informant().is_some()
+                && self.send_move(id, key, tier, table);
         }
         let entry = tier.entry_of(key, table);
         let Some(entry) = entry.filter(|entry| entry.backend() != theirs && !entry.is_killing())
@@ -356,7 +360,7 @@ impl UserMoves {
         if self.send_move(id, key, tier, table) {
             return true;
         }
-        if is_behind || !is_certain(&entry, tier) {
+        if !is_certain(&entry, tier) {
             return false;
         }
         // What a proxy with a lease has told counts more than what another joining proxy remembers.

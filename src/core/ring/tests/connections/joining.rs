@@ -132,6 +132,7 @@ fn a_move_that_has_overtaken_the_table_stays_and_is_held() {
     );
     // Nobody has confirmed that the old sessions have ended.
     feed(&mut s, left, 10);
+    s.say(left, &before);
     assert!(matches!(s.login(5), Decision::Wait(_)));
     feed(&mut s, left, 25);
     s.say(left, &before);
