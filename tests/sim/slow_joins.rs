@@ -292,6 +292,15 @@ pub fn run(seed: u64, bug: Option<Bug>, print: bool) -> Outcome {
     }
 }
 
+/// A move comes by the right before the table has its user. TLS begins to hang late. A stalled proxy is a short cut for
+/// the moves of a failover.
+#[test]
+fn joins_succeed_in_rare_races() {
+    for seed in [144, 148, 178, 259, 700, 1135] {
+        assert_eq!(run(seed, None, false).violation, None, "seed {seed}");
+    }
+}
+
 /// As [`crate::seeds`], with HOMING_SIM_SLOW_JOIN_SEED for one alone.
 #[test]
 fn slow_join_seeds() {

@@ -198,6 +198,14 @@ impl Mesh {
         deadlines.chain(own).filter(|&at| at > self.now.mono).min()
     }
 
+    /// Whether this line must not go on to a complete ring. A stalled proxy would be a short cut that drops
+    /// USER-KILLED-EVERYWHERE. The next command of that origin could overtake the line, and make it a duplicate.
+    pub(super) fn must_not_relay(&self, command: &Command<'_>) -> bool {
+        self.right.is_none()
+            && self.join_kind() == Some(JoinKind::Stalled)
+            && matches!(command, Command::Broadcast(origin, _) if origin.proxy != self.me())
+    }
+
     /// Whether a joining proxy may answer lookups by our handshake, although no line that goes round the ring passes it.
     pub fn has_serving_joiner(&self) -> bool {
         let serves = |peer: &PeerConnection| match peer.join_kind() {

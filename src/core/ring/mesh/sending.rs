@@ -25,7 +25,10 @@ impl Mesh {
     /// Writes a line to all connections but those of one member, behind the announcements that wait.
     pub fn broadcast(&mut self, command: &Command<'_>, except: Option<MemberId>) {
         self.write_news();
-        self.multicast(command, |peer| peer.is_other_than(except));
+        let spares_the_ring = self.must_not_relay(command);
+        self.multicast(command, |peer| {
+            peer.is_other_than(except) && (!spares_the_ring || peer.is_joining())
+        });
     }
 
     /// Writes a line to the wanted connections, ahead of the announcements that wait.
