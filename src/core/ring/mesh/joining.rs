@@ -58,8 +58,10 @@ impl Mesh {
 
     /// Whether this proxy joins by the rules of this module. An older peer would not hold moves or give up its dial.
     fn may_hold_done(&self) -> bool {
-        let is_older =
-            |peer: &PeerConnection| peer.is_introduced() && !peer.knows(RingLevel::HELD_DONE);
+        // The version is 0 until a VERSION line counts. One before TLS does not.
+        let is_older = |peer: &PeerConnection| {
+            peer.context().peer_minor > 0 && !peer.knows(RingLevel::HELD_DONE)
+        };
         self.join_kind().is_some_and(JoinKind::holds_done) && !self.connections.any(is_older)
     }
 
