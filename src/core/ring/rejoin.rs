@@ -92,7 +92,7 @@ impl Ring {
         }
     }
 
-    /// A joining proxy whose handshake has stalled may miss moves. It stops serving, so that these need not wait for it.
+    /// A joining proxy whose handshake has stalled may miss moves. It stops serving, so they need not wait for it.
     pub(super) fn follow_stalled_handshake<T: Table>(&mut self, table: &mut T) {
         let tier = &mut self.tier;
         let Some(peer) = tier.mesh.take_stall() else {

@@ -30,7 +30,7 @@ const AFTER_UPGRADE: Duration = Duration::from_secs(30);
 pub(super) struct Joining {
     upgraded_until: Mono,
     stalled_until: Mono,
-    /// Until then [`OTHER_SIDE`] does not limit the wait for a left. A long handshake has shown that its link is not cut.
+    /// Until then [`OTHER_SIDE`] does not limit the wait for a left. A long handshake has shown that TCP works.
     left_expected_until: Mono,
     /// The same for a right.
     right_expected_until: Mono,
@@ -146,8 +146,8 @@ impl Mesh {
         }
     }
 
-    /// Notes the handshakes that are long or have stalled. Returns the peer of a stalled one if this proxy must stop serving
-    /// and greet all others again: they do not know of the stall yet, or the right has taken this proxy in.
+    /// Notes the handshakes that are long or have stalled. Returns the peer of a stalled one if this proxy must stop
+    /// serving and greet all others again: they do not know of the stall yet, or the right has taken this proxy in.
     pub fn take_stall(&mut self) -> Option<MemberId> {
         if self.standing.is_handshaked() {
             self.joining = Joining::default();
@@ -208,7 +208,7 @@ impl Mesh {
             && matches!(command, Command::Broadcast(origin, _) if origin.proxy != self.me())
     }
 
-    /// Whether a joining proxy may answer lookups by our handshake, although no line that goes round the ring passes it.
+    /// Whether a joining proxy may answer lookups by our handshake, although no round of the ring passes it.
     pub fn has_serving_joiner(&self) -> bool {
         let serves = |peer: &PeerConnection| match peer.join_kind() {
             Some(JoinKind::Ordinary) => true,
