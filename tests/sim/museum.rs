@@ -1,5 +1,6 @@
 //! The simulator is worth as much as it finds: bugs are put in, and must be found.
 
+use homing_core::UserHash;
 use homing_core::ring::TierCommand;
 
 use crate::node::backend_ip;
@@ -11,20 +12,10 @@ use crate::{Bug, World, run};
 /// Seeds in which a bug must show.
 const SEEDS: usize = 1000;
 
-/// Homing proxies have other ways to find their places. This bug needs a ring with an older member.
-fn can_show(bug: Bug, seed: u64) -> bool {
-    let is_mixed = || {
-        let options = World::new(seed, None, false).options;
-        options.old.is_some() && options.proxies > 2
-    };
-    bug != Bug::ProxiesUntold || is_mixed()
-}
-
 /// A seed that fails with the bug, and not in the same way without it. The one that found the bug last
 /// is tried first: a search takes a minute.
 fn finds(bug: Bug, first: u64) -> Option<(u64, &'static str)> {
-    let seeds = (first..).filter(|&seed| can_show(bug, seed));
-    seeds.take(SEEDS).find_map(|seed| {
+    (first..).take(SEEDS).find_map(|seed| {
         let found = run(seed, Some(bug), false).violation?;
         let without = run(seed, None, false).violation;
         (without.as_ref().map(|it| it.name) != Some(found.name)).then_some((seed, found.name))
@@ -93,6 +84,38 @@ fn b2010_joiner_wins() {
     assert_eq!(weight_after_restart(Some(Bug::JoinerWins)), 10);
 }
 
+/// Only an older member needs DIRECTOR to be known as restarted. Without it, distant proxies keep the number of its last
+/// command, and drop the next ones as duplicates.
+#[test]
+fn b2012_proxies_untold() {
+    let forgets_numbers_at_restart = |bug| {
+        let options = Options {
+            old: Some((1, 8)),
+            ..calm_options(5)
+        };
+        let mut world = World::of(options, (Rng::new(1), Rng::new(2)), None, false);
+        let last_number = |world: &World| {
+            let distant = &world.nodes[3].process.as_ref().unwrap().ring;
+            distant.members().get(world.nodes[1].id).unwrap().last_seq
+        };
+        world.pass(120 * SECOND);
+        for user in 0..20 {
+            let user = UserHash(world.users[user].hash);
+            assert!(world.give_command(1, TierCommand::Move(user, backend_ip(0))));
+        }
+        world.pass(40 * SECOND);
+        let before = last_number(&world);
+        world.bug = bug;
+        world.stop(1, false);
+        world.pass(70 * SECOND);
+        world.boot(1);
+        world.pass(20 * SECOND);
+        last_number(&world) < before
+    };
+    assert!(forgets_numbers_at_restart(None));
+    assert!(!forgets_numbers_at_restart(Some(Bug::ProxiesUntold)));
+}
+
 /// A test for each bug, with the seed that is tried first.
 macro_rules! found {
     ($($name:ident: $bug:ident $first:literal,)*) => {
@@ -108,7 +131,6 @@ macro_rules! found {
 found! {
     b2010_no_pings: NoPings 2,
     b2012_sync_once: SyncOnce 274,
-    b2012_proxies_untold: ProxiesUntold 2571,
     b2014_no_conflict_kick: NoConflictKick 810,
     b2014_weak_unreturned: WeakUnreturned 88,
     b2015_hash_unsaid: HashUnsaid 21,

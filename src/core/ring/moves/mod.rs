@@ -449,7 +449,8 @@ fn context(mesh: &Mesh) -> Context {
     let limits = mesh.limits();
     Context {
         now: mesh.now().mono,
-        has_right: mesh.right().is_some(),
+        // A joining proxy has a right by the time that its left passes USER-KILLED on.
+        has_right: mesh.right().is_some() || mesh.informant().is_some(),
         kick_delay: nanos(limits.kick_delay),
         limit: nanos(limits.move_limit),
         flush_script: limits.flush_script,
