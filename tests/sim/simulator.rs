@@ -48,6 +48,7 @@ mod sessions;
 mod sick_proxy;
 mod sickness;
 mod size;
+mod slow_joins;
 mod stale_moves;
 mod standby;
 mod successors;

@@ -148,7 +148,9 @@ impl UserMoves {
             backend: line.to,
             stamp,
         };
-        if (tier.has_fencing() || self.running.state(key).is_some())
+        // The lines of a joining proxy's two sides overtake each other.
+        let may_cross = self.running.state(key).is_some() || tier.mesh.informant().is_some();
+        if (tier.has_fencing() || may_cross)
             && let Some(known) = self.move_in_force(key, tier, table)
             && known.against(new).is_gt()
         {
@@ -340,11 +342,15 @@ impl UserMoves {
         }
         // Nearly always there is no move and no such backend, and the table need not be asked.
         let may_decide = has_fencing || tier.has_idle_backend() || self.log.get(key).is_some();
-        if !may_decide
-            || !tier.mesh.peer_knows(id, RingLevel::ROLL)
-            || matches!(past, StaleSide::Ours | StaleSide::Outdated)
-        {
+        if !may_decide || !tier.mesh.peer_knows(id, RingLevel::ROLL) {
             return false;
+        }
+        if matches!(past, StaleSide::Ours | StaleSide::Outdated) {
+            // With an informant the log has only the ring's moves. One may have overtaken this line by the right.
+            let is_elsewhere = |logged: LoggedMove| tier.address_of(theirs) != Some(logged.backend);
+            return self.log.get(key).is_some_and(is_elsewhere)
+                && tier.mesh.informant().is_some()
+                && self.send_move(id, key, tier, table);
         }
         let entry = tier.entry_of(key, table);
         let Some(entry) = entry.filter(|entry| entry.backend() != theirs && !entry.is_killing())
