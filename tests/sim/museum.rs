@@ -189,12 +189,12 @@ fn health_restart_fenced() {
 
 #[test]
 fn health_rejection_votes() {
-    assert_health_breaks("R2", Bug::RejectionVotes, 0);
+    assert_health_breaks("R2", Bug::RejectionVotes, 1);
 }
 
 #[test]
 fn health_sessions_assumed() {
-    assert_health_breaks("R1", Bug::SessionsAssumed, 6);
+    assert_health_breaks("R1", Bug::SessionsAssumed, 35);
 }
 
 #[test]

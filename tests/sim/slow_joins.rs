@@ -33,6 +33,8 @@ const LONG_MOVE_TIME: u64 = 45 * SECOND;
 const LONG_ABSENCE: u64 = 40 * SECOND;
 /// The time in which a majority recovers from restarts, and a repaired proxy joins it.
 const RECOVERY: u64 = 70 * SECOND;
+/// The time of R1.
+const LATEST_RECOVERY: u64 = 120 * SECOND;
 
 /// What is wrong with the links of the proxy that starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -174,6 +176,15 @@ impl SlowJoin<'_> {
             self.world.boot(proxy);
         }
         self.world.pass(RECOVERY);
+        // A majority that has lost its leases waits for those that the sick proxy may have granted.
+        if !self
+            .majority
+            .iter()
+            .all(|&proxy| self.world.may_relay(proxy))
+        {
+            self.world.disturb(LATEST_RECOVERY - RECOVERY);
+            self.world.pass(LATEST_RECOVERY - RECOVERY);
+        }
     }
 
     /// Each proxy of the majority must keep serving, and end each move within `move_time`. `fails_over`: a backend is
@@ -293,10 +304,10 @@ pub fn run(seed: u64, bug: Option<Bug>, print: bool) -> Outcome {
 }
 
 /// A move comes by the right before the table has its user. TLS begins to hang late. A stalled proxy is a short cut for
-/// the moves of a failover.
+/// the moves of a failover. A proxy that serves alone moves a user while another one joins.
 #[test]
 fn joins_succeed_in_rare_races() {
-    for seed in [144, 148, 178, 259, 700, 1135] {
+    for seed in [144, 148, 178, 259, 700, 1135, 132] {
         assert_eq!(run(seed, None, false).violation, None, "seed {seed}");
     }
 }

@@ -14,6 +14,10 @@ use homing_wire::ring::MemberId;
 /// votes may be old, and it may have lost its network.
 pub const FRESH: u64 = 5 * Mono::SECOND;
 
+/// When a partition ends, each proxy has a quorum before it hears that the others have one too. So a proxy is passed over
+/// only if it has said for this long that it cannot lead.
+const TAKEOVER_DELAY: u64 = 3 * Mono::SECOND;
+
 /// Most default checks that are kept of one proxy: one for each protocol, in a thousand tags.
 const MAX_DEFAULT_CHECKS: usize = 4096;
 
@@ -30,7 +34,8 @@ struct Peer {
     /// The logins of the proxy's users at each backend that rejects the proxy's checks.
     logins: BTreeMap<BackendId, UserLogins>,
     fence_delays: BTreeMap<BackendId, Option<FenceDelay>>,
-    joined: bool,
+    /// Since when the proxy has said on this connection that it cannot lead.
+    unfit_since: Option<Mono>,
     neighbours: Vec<(MemberId, bool)>,
     /// The minor number of the proxy's protocol version.
     minor: u32,
@@ -155,7 +160,7 @@ impl Votes {
                 self.last_alive.remove(backend);
             }
             Line::Ring { joined, neighbours } => {
-                peer.joined = *joined;
+                peer.unfit_since = peer.unfit_since.or(Some(now)).filter(|_| !joined);
                 peer.neighbours.clone_from(neighbours);
             }
             Line::Acts(acts) => peer.acts = Some(*acts),
@@ -216,10 +221,12 @@ impl Votes {
 
     /// Proxies whose votes count now.
     pub fn voters(&self, now: Mono) -> impl Iterator<Item = Voter> {
-        self.fresh(now).map(|(id, peer)| Voter {
+        self.fresh(now).map(move |(id, peer)| Voter {
             id,
             acts: peer.acts(),
-            can_lead: peer.joined,
+            can_lead: peer
+                .unfit_since
+                .is_none_or(|since| now.since(since) < TAKEOVER_DELAY),
             knows_fence: peer.minor >= KNOWS_FENCE,
             has_fence_command: peer.has_fence_command,
         })

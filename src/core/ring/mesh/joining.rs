@@ -221,6 +221,18 @@ impl Mesh {
         self.standing.is_handshaked() && self.connections.any(|peer| is_fed(peer) && serves(peer))
     }
 
+    /// Whether this proxy has an informant, and another neighbour to come. A proxy that serves alone sends no USER-KILLED.
+    pub fn joins_between_two(&self) -> bool {
+        self.informant()
+            .and_then(|id| self.member_at(id))
+            .is_some_and(|informant| {
+                let is_other = |peer: &PeerConnection| {
+                    peer.is_introduced() && peer.member() != Some(informant)
+                };
+                self.connections.any(is_other)
+            })
+    }
+
     /// Whether a proxy may have sessions or tasks that no question reaches: a right that has just gone, or one that
     /// joins. With fencing the latter has none before it is in the ring.
     pub fn misses_sessions(&self) -> bool {

@@ -450,7 +450,7 @@ fn context(mesh: &Mesh) -> Context {
     Context {
         now: mesh.now().mono,
         // A joining proxy has a right by the time that its left passes USER-KILLED on.
-        has_right: mesh.right().is_some() || mesh.informant().is_some(),
+        has_right: mesh.right().is_some() || mesh.joins_between_two(),
         kick_delay: nanos(limits.kick_delay),
         limit: nanos(limits.move_limit),
         flush_script: limits.flush_script,
