@@ -473,8 +473,8 @@ fn health_seeds() {
 }
 
 /// A queued step of a slow start meets an operator's weight. A full backend greets one proxy first. A slow start meets a
-/// shared failure. One leader cancels the failover of another. An operator's weight arrives before its mark. A check passes
-/// just before a power cut. An outage follows single failures.
+/// shared failure. One leader cancels the failover of another. An operator's weight arrives before its mark. A check
+/// passes just before a power cut. An outage follows single failures.
 #[test]
 fn the_tier_recovers_from_rare_races() {
     for seed in [813, 2106, 9390, 9907, 9944, 662, 387] {

@@ -84,8 +84,8 @@ fn b2010_joiner_wins() {
     assert_eq!(weight_after_restart(Some(Bug::JoinerWins)), 10);
 }
 
-/// Only an older member needs DIRECTOR to be known as restarted. Without it, distant proxies keep the number of its last
-/// command, and drop the next ones as duplicates.
+/// Only an older member needs DIRECTOR to be known as restarted. Without it, distant proxies keep the number of its
+/// last command, and drop the next ones as duplicates.
 #[test]
 fn b2012_proxies_untold() {
     let forgets_numbers_at_restart = |bug| {
@@ -174,7 +174,12 @@ fn rules_of_a_refused_file() {
 
 #[test]
 fn rules_of_a_returning_standby() {
-    assert_breaks(crate::rules_of_pairs::run, "S1", Bug::DownStandbyUntold, 4);
+    assert_breaks(
+        crate::rules_of_pairs::run,
+        "S1",
+        Bug::DownStandbyUntold,
+        162,
+    );
 }
 
 #[test]

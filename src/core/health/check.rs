@@ -246,8 +246,8 @@ impl Watch {
             || self.lacks_only_greeting(rhythm) && self.sign_of_life < self.probed
     }
 
-    /// Whether the backend has worked while the last probe waited. A sign early in the first probe that fails may be the
-    /// last one before a crash, so it does not count.
+    /// Whether the backend has worked while the last probe waited. A sign early in the first probe that fails may be
+    /// the last one before a crash, so it does not count.
     fn has_lived_during_probe(&self, rhythm: Rhythm) -> bool {
         let margin = self.in_trouble().map_or(rhythm.timeout / 2, |_| 0);
         self.sign_of_life >= Some(self.begun.after(margin))

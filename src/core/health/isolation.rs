@@ -1,8 +1,8 @@
 //! A proxy that reaches no backend, while most others do (docs/reference/http-api.md, liveness and readiness).
 //!
-//! Such a proxy fails every login, and so has the fewest sessions: a load balancer would send it all new clients. A fault
-//! of the whole tier looks the same at first, because the others' votes are from before it. So the state must last until
-//! they have probed again.
+//! Such a proxy fails every login, and so has the fewest sessions: a load balancer would send it all new clients. A
+//! fault of the whole tier looks the same at first, because the others' votes are from before it. So the state must
+//! last until they have probed again.
 
 use super::{Health, Probe, Step, View};
 use crate::Mono;

@@ -14,8 +14,8 @@ use homing_wire::ring::MemberId;
 /// votes may be old, and it may have lost its network.
 pub const FRESH: u64 = 5 * Mono::SECOND;
 
-/// When a partition ends, each proxy has a quorum before it hears that the others have one too. So a proxy is passed over
-/// only if it has said for this long that it cannot lead.
+/// When a partition ends, each proxy has a quorum before it hears that the others have one too. So a proxy is passed
+/// over only if it has said for this long that it cannot lead.
 const TAKEOVER_DELAY: u64 = 3 * Mono::SECOND;
 
 /// Most default checks that are kept of one proxy: one for each protocol, in a thousand tags.

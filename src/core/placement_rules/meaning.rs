@@ -55,8 +55,8 @@ pub fn of_translation(pairs: &str) -> u32 {
     crc32fast::hash(&Vec::from_iter(table.into_iter().flat_map(<[u8; 2]>::from)))
 }
 
-/// The backends that get no users although they are up. A standby that is disabled is none of them, nor is that of a tag
-/// whose failover decides.
+/// The backends that get no users although they are up. A standby that is disabled is none of them, nor is that of a
+/// tag whose failover decides.
 pub(super) fn idle_backends(
     standbys: &Standbys,
     backends: &Backends,
@@ -70,8 +70,8 @@ pub(super) fn idle_backends(
     idle.map(|backend| backend.id).collect()
 }
 
-/// The `standby` of all tags. Its effect is the [`idle_backends`]. Its value lists the other standbys first, since a long
-/// one is cut, and the effect does not show those.
+/// The `standby` of all tags. Its effect is the [`idle_backends`]. Its value lists the other standbys first, since a
+/// long one is cut, and the effect does not show those.
 pub(crate) fn of_standbys(
     standbys: &Standbys,
     backends: &Backends,

@@ -197,7 +197,8 @@ is_back() {
 # Whether the first proxy has the backend up, and none of its checks still fails.
 has_recovered() {
     on "$proxy1" in_it homing status 2> /dev/null |
-        awk -v address="$1" '/fails its checks/ { fails = 1 } $1 == address && / up / { is_up = 1 } END { exit fails || !is_up }'
+        awk -v address="$1" '/fails its checks/ { fails = 1 } $1 == address && / up / { is_up = 1 }
+            END { exit fails || !is_up }'
 }
 
 # Whether each backend has passed it at some proxy. The first probe of one proxy may take 20 s to begin.

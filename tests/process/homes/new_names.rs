@@ -3,6 +3,7 @@
 use std::fs;
 
 use crate::process::homes::migration::{NEW, OLD, TwoTags};
+use crate::process::rig::stage::http;
 use homing_kit::manual::block;
 use homing_kit::socketmap::SocketmapServer;
 use homing_kit::standalone::{Homing, wait_until};
@@ -44,6 +45,22 @@ fn follow_status(tier: &TwoTags, words: &str) {
     });
     let (_, advice) = status.split_once(words).unwrap();
     tier.run_recipe(advice.split('`').nth(1).unwrap());
+}
+
+/// Stops all proxies, and starts them with this default domain. The first one waits until the other confirms it.
+fn restart_with_domain(tier: &mut TwoTags, domain: &str) {
+    for proxy in &mut tier.proxies {
+        proxy.kill();
+        proxy
+            .site
+            .change("auth_default_domain", &format!("{domain:?}"));
+    }
+    tier.proxies.iter_mut().for_each(Homing::start_again);
+    for proxy in &tier.proxies {
+        wait_until("it is ready", || {
+            http(&proxy.site, "/api/v1/status").contains("\"not_ready\":null")
+        });
+    }
 }
 
 #[test]
@@ -136,12 +153,7 @@ fn a_start_with_a_default_domain_keeps_the_records_beside_a_socketmap() {
     let mut tier = TwoTags::with_socketmap(&server);
     tier.expect(&["user", "home", "ann", "new"], 0, "");
     tier.expect(&["user", "suspend", "ben"], 0, "");
-    for proxy in &mut tier.proxies {
-        proxy.kill();
-        proxy.site.change("auth_default_domain", "\"x\"");
-        proxy.site.write();
-    }
-    tier.proxies.iter_mut().for_each(Homing::start_again);
+    restart_with_domain(&mut tier, "x");
     let homes = ["cleo", "ann", "ben"].map(|user| tier.home(user));
     assert_eq!(homes, [Some(OLD), None, None]);
     follow_status(&tier, "ann@x has a home record under its former name ann");
@@ -176,14 +188,7 @@ fn a_start_with_another_default_domain_or_none_lifts_nothing_until_the_history_i
     tier.expect(&["user", "home", "ann", "new"], 0, "");
     tier.expect(&["user", "suspend", "ben"], 0, "");
     let homes_with = |tier: &mut TwoTags, domain: &str| {
-        for proxy in &mut tier.proxies {
-            proxy.kill();
-            proxy
-                .site
-                .change("auth_default_domain", &format!("{domain:?}"));
-            proxy.site.write();
-        }
-        tier.proxies.iter_mut().for_each(Homing::start_again);
+        restart_with_domain(tier, domain);
         ["cleo", "ann", "ben"].map(|user| tier.home(user))
     };
     assert_eq!(homes_with(&mut tier, "y"), [Some(OLD), None, None]);

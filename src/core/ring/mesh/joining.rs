@@ -221,7 +221,8 @@ impl Mesh {
         self.standing.is_handshaked() && self.connections.any(|peer| is_fed(peer) && serves(peer))
     }
 
-    /// Whether this proxy has an informant, and another neighbour to come. A proxy that serves alone sends no USER-KILLED.
+    /// Whether this proxy has an informant, and another neighbour to come. A proxy that serves alone sends no
+    /// USER-KILLED.
     pub fn joins_between_two(&self) -> bool {
         self.informant()
             .and_then(|id| self.member_at(id))

@@ -59,8 +59,8 @@ impl Ring {
         }
     }
 
-    /// An operator wants this proxy to accept clients, even if its file has changed since it last served. Call it behind
-    /// [`super::Input::Rules`]. An input must follow.
+    /// An operator wants this proxy to accept clients, even if its file has changed since it last served. Call it
+    /// behind [`super::Input::Rules`]. An input must follow.
     ///
     /// # Errors
     /// Another proxy serves by other rules, and none by those of this one.

@@ -94,8 +94,8 @@ impl Ring {
         }
     }
 
-    /// Fails if the proxies would differ on the standby of `tag` after its failback. One that lacks the setting would not
-    /// end its sessions there, even if that backend is down.
+    /// Fails if the proxies would differ on the standby of `tag` after its failback. One that lacks the setting would
+    /// not end its sessions there, even if that backend is down.
     pub(in crate::ring) fn check_failback(&self, tag: &[u8]) -> Result<(), FailbackError> {
         let keeper = self.rules.as_ref();
         let proxies = keeper.map_or_else(Vec::new, |keeper| keeper.all_proxies(&self.tier));
