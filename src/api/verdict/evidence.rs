@@ -159,7 +159,7 @@ pub struct ProxyEvidence {
     pub standing: Standing,
     /// The proxy waits for other placement rules to end. Older releases could not read another [`Standing`].
     pub awaits_rules: bool,
-    /// For how many seconds it has done so.
+    /// For how many seconds the proxy has waited for other placement rules.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub awaits_rules_for: Option<u64>,
     /// The proxy has no listener for mail clients or for Dovecot's processes.

@@ -32,7 +32,7 @@ pub(super) struct Joining {
     stalled_until: Mono,
     /// Until then [`OTHER_SIDE`] does not limit the wait for a left. A long handshake has shown that TCP works.
     left_expected_until: Mono,
-    /// The same for a right.
+    /// Until then [`OTHER_SIDE`] does not limit the wait for a right. A long handshake has shown that TCP works.
     right_expected_until: Mono,
 }
 
