@@ -194,16 +194,16 @@ is_back() {
     on "$proxy2" in_it homing status 2> /dev/null | grep -q "^$1 .* up "
 }
 
-# Whether the first proxy has the backend up, and none of its checks still fails.
-has_recovered() {
+# Whether the first proxy has both backends up, and the last probe of each check has passed. A probe that meets a restart
+# of Dovecot shows as a warning until the next one.
+passes_all_checks() {
     on "$proxy1" in_it homing status 2> /dev/null |
-        awk -v address="$1" '/fails its checks/ { fails = 1 } $1 == address && / up / { is_up = 1 }
-            END { exit fails || !is_up }'
+        awk '/fails? (its|their) checks/ { fails = 1 } $1 ~ /^10\.2\./ && / up / { up++ } END { exit fails || up != 2 }'
 }
 
-# Whether each backend has passed it at some proxy. The first probe of one proxy may take 20 s to begin.
+# passes_storage_check PROXY...: each backend has passed it at one of them. A first probe may take 20 s to begin.
 passes_storage_check() {
-    for machine in $proxy1 $proxy2 $proxy3; do
+    for machine in "$@"; do
         on "$machine" in_it homing backend health
     done | awk '/storage[[:space:]]+up/ && !seen[$1]++ { passed++ } END { exit passed != 2 }'
 }
@@ -242,8 +242,8 @@ one_proxy_page() {
     take "userdb {" "userdb health" health-user
     add_checks 1 "$proxy1"
     take health-password
-    # Its first probe may take 20 s to begin. The next page has the same table, and sees it pass.
-    wait_for "the storage check" on "$proxy1" in_it sh -c 'homing backend health | grep -q storage'
+    wait_for "the storage check" passes_storage_check "$proxy1"
+    wait_for "checks that pass" passes_all_checks
     take_at_terminal "check --login"
     compare_output
     take http_tokens "homing upgrade"
@@ -275,10 +275,10 @@ three_proxies_page() {
     on "$((backend1 + backend2 - home))" wait_logged dovecot "user=<ann@example.org>"
     take_until_as_shown "homing status"
     take "start dovecot"
-    wait_for "return of the backend" has_recovered "$address"
+    wait_for "return of the backend" passes_all_checks
     take_at_terminal --all-backends
     compare_output
-    wait_for "the storage check" passes_storage_check
+    wait_for "the storage check" passes_storage_check "$proxy1" "$proxy2" "$proxy3"
     must test -d "$HOST_MAIL/health-backend3" -a -d "$HOST_MAIL/health-backend4"
     close_page
 }
@@ -357,7 +357,7 @@ production_page() {
     must connects "$balancer" 10.1.0.2:993
     must_not connects "$client" 10.1.0.2:993
     wait_for "metrics of three proxies" scrapes_three_proxies
-    wait_for "the storage check" passes_storage_check
+    wait_for "the storage check" passes_storage_check "$proxy1" "$proxy2" "$proxy3"
 }
 
 # In a process of its own.
