@@ -119,6 +119,12 @@ pub fn run(seed: u64, bug: Option<Bug>, print: bool) -> Outcome {
     }
 }
 
+/// The first probes of the full backend made the crash look like a shared failure, which delayed the fence command.
+#[test]
+fn a_crash_beside_a_full_backend_gets_no_boot_time() {
+    assert_eq!(run(783, None, false).violation, None);
+}
+
 #[test]
 fn sickness_seeds() {
     if std::env::var(ONE_SEED).is_ok() {

@@ -54,6 +54,9 @@ impl Health {
     /// Notes the backends of shared failures, and starts the time of those that still fail afterwards.
     pub(in crate::health) fn grant_boot_times(&mut self, view: &View) {
         let mut times = std::mem::take(&mut self.fence.boot_times);
+        if let Some(since) = self.mistaken_since(&times) {
+            times.retain(|_, time| time.began < since);
+        }
         for probe in self.shared_failures.left_out() {
             let is_down = view
                 .backends
@@ -74,6 +77,18 @@ impl Health {
             }
         }
         self.fence.boot_times = times;
+    }
+
+    /// Since when a backend has counted for a shared failure, although it is only full. Its first probes fail like those
+    /// of a dead one.
+    fn mistaken_since(&self, times: &BTreeMap<BackendId, BootTime>) -> Option<Mono> {
+        let mistaken = times.iter().filter(|&(&id, time)| {
+            self.watches_of(id).any(|(&probe, watch)| {
+                let rhythm = self.policy.checks[probe.check].rhythm;
+                self.is_full(probe, watch) && self.now.since(time.began) < rhythm.detection_time()
+            })
+        });
+        mistaken.map(|(_, time)| time.began).min()
     }
 
     /// An operator who lowers the floor wants the failed backends replaced now.
