@@ -304,10 +304,11 @@ pub fn run(seed: u64, bug: Option<Bug>, print: bool) -> Outcome {
 }
 
 /// A move comes by the right before the table has its user. TLS begins to hang late. A stalled proxy is a short cut for
-/// the moves of a failover. A proxy that serves alone moves a user while another one joins.
+/// the moves of a failover. A proxy that serves alone moves a user while another one joins. A move reaches the joining
+/// proxy twice.
 #[test]
 fn joins_succeed_in_rare_races() {
-    for seed in [144, 148, 178, 259, 700, 1135, 132] {
+    for seed in [144, 148, 178, 259, 700, 1135, 132, 730] {
         assert_eq!(run(seed, None, false).violation, None, "seed {seed}");
     }
 }

@@ -178,6 +178,9 @@ impl UserMoves {
     ) {
         let origin = line.origin.unwrap_or_else(|| tier.mesh.own_origin());
         tier.refresh(table);
+        // A joining proxy forgets its log with its backends, and may then get a second copy of a move that it holds.
+        let earlier_hold = self.held.get(&key).filter(|_| self.log.get(key).is_none());
+        let held_until = earlier_hold.and_then(Barrier::deadline);
         let new = self.log_move(key, line, tier, table);
         let Some(slot) = tier.backends().find(new).map(|backend| backend.slot) else {
             return;
@@ -226,7 +229,7 @@ impl UserMoves {
                 .proxy()
                 .end_sessions(EndSessions::Displaced(Some(key.hash)));
         }
-        self.begin(begin, tier, table);
+        self.begin(begin, held_until.filter(|_| !begin.kick), tier, table);
     }
 
     /// Ends the sessions of a user that no backend can take. The others are told nothing of it before HOST-FLUSH, and have
@@ -253,13 +256,21 @@ impl UserMoves {
             kick: true,
             alone: true,
         };
-        self.begin(begin, tier, table);
+        self.begin(begin, None, tier, table);
     }
 
-    fn begin<T: Table>(&mut self, begin: Begin, tier: &mut TierState, table: &mut T) {
+    /// `until`: the move times out then, and not after `move_timeout`.
+    fn begin<T: Table>(
+        &mut self,
+        begin: Begin,
+        until: Option<Mono>,
+        tier: &mut TierState,
+        table: &mut T,
+    ) {
         self.are_all_held = false;
         self.step(tier, table, |moves, context, effects| {
-            _ = moves.begin(begin, context, effects)
+            let limit = until.map_or(context.limit, |until| until.since(context.now));
+            _ = moves.begin(begin, &Context { limit, ..*context }, effects)
         });
     }
 
