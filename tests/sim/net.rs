@@ -307,9 +307,14 @@ impl World {
         if pipe.stalled_until > self.now || !due {
             return self.arm(id, from);
         }
-        // A piece for a connection that has not been accepted yet waits in the kernel.
+        // A piece waits in the kernel until the process has accepted the connection, or has learnt that its dial is through.
         let other = &link.ends[1 - from];
-        if other.open && other.conn.is_none() {
+        let process = self.nodes[receiver.node].process.as_ref();
+        let is_dialling = |conn| {
+            self.nodes[receiver.node].boot == receiver.boot
+                && process.is_some_and(|process| process.dials.contains(&conn))
+        };
+        if other.open && other.conn.is_none_or(is_dialling) {
             pipe.stalled_until = self.now + MS;
             return self.arm(id, from);
         }
