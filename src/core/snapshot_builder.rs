@@ -66,7 +66,9 @@ pub struct SnapshotBuilder {
     has_new_homes: bool,
     homes: HomesState,
     standbys: Standbys,
-    /// What snapshots show of `standbys` and `records`.
+    /// The standbys of other proxies, which count instead of `standbys` while this proxy does not serve.
+    followed_standbys: Option<Standbys>,
+    /// What snapshots show of the standbys and `records`.
     pairs: Pairs,
     /// Tags whose logins wait.
     switching: BTreeSet<Box<[u8]>>,
@@ -119,6 +121,7 @@ impl SnapshotBuilder {
             has_new_homes: false,
             homes: HomesState::default(),
             standbys: Standbys::new(),
+            followed_standbys: None,
             pairs: Pairs::new(),
             switching: BTreeSet::new(),
             served_rules: None,
@@ -235,13 +238,21 @@ impl SnapshotBuilder {
         self.shown = None;
     }
 
+    /// Has these standbys count instead of the settings, from the next [`SnapshotBuilder::update_pairs`] on. Returns
+    /// whether they are other ones than before.
+    pub(super) fn follow_standbys(&mut self, standbys: Option<Standbys>) -> bool {
+        let before = std::mem::replace(&mut self.followed_standbys, standbys);
+        before != self.followed_standbys
+    }
+
     pub(super) fn pairs(&self) -> &Pairs {
         &self.pairs
     }
 
     /// Follows the settings and the records. Returns the tags whose sides have changed.
     pub(super) fn update_pairs(&mut self) -> BTreeSet<Box<[u8]>> {
-        let before = std::mem::replace(&mut self.pairs, pairs(&self.standbys, &self.records));
+        let standbys = self.followed_standbys.as_ref().unwrap_or(&self.standbys);
+        let before = std::mem::replace(&mut self.pairs, pairs(standbys, &self.records));
         let all = before.keys().chain(self.pairs.keys());
         let changed = all.filter(|tag| before.get(*tag) != self.pairs.get(*tag));
         let changed: BTreeSet<_> = changed.cloned().collect();
@@ -326,11 +337,13 @@ impl SnapshotBuilder {
         self.expiry = self.expiry.fenced();
     }
 
-    /// Replaces the expiry times. Replies to lookups keep the configured time.
-    pub(super) fn set_expiry(&mut self, expiry: Expiry) {
-        if std::mem::replace(&mut self.expiry, expiry) != expiry {
+    /// Replaces the expiry times, and returns whether they have changed. Replies to lookups keep the configured time.
+    pub(super) fn set_expiry(&mut self, expiry: Expiry) -> bool {
+        let is_new = std::mem::replace(&mut self.expiry, expiry) != expiry;
+        if is_new {
             self.shown = None;
         }
+        is_new
     }
 
     /// A snapshot of the present state, with the next generation.

@@ -23,7 +23,7 @@ use homing_wire::ring::{MemberId, PlacementRule, RulesLine, Stance};
 
 pub use messages::{Difference, Obstacle, Reason, Refusal, RulesEvent};
 pub use standbys::StandbyDispute;
-pub(crate) use standbys::StandbyViews;
+pub(crate) use standbys::{StandbyViews, serving_standbys};
 
 /// Which clients a process has listeners for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

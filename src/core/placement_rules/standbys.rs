@@ -2,13 +2,15 @@
 //!
 //! The difference has no effect while the backend is down or missing, or while its tag has failed over. So it stops no
 //! proxy, and can be rolled out. But nothing may give it an effect: both sides of the pair would have users.
+//!
+//! A proxy's own setting counts only once it serves by it. Until then it goes by the standbys of those that do.
 
 use std::fmt;
 
 use super::meaning::{STANDBY, idle_backends};
 use super::{Peer, find};
-use crate::backends::Backends;
-use crate::pairs::{self, Standbys};
+use crate::backends::{Backend, Backends};
+use crate::pairs::{self, Pairs, Standbys};
 use crate::records::Records;
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{MemberId, PlacementRule, Stance};
@@ -32,6 +34,41 @@ impl fmt::Display for StandbyDispute {
     }
 }
 
+/// The standbys by which `peers` serve. `None`: none of them serves, or one does by our settings `own`.
+///
+/// By other standbys a proxy would forget users that it must pass on, and keep sessions through a failback. Where the
+/// peers' list is cut, the `present` pairs stay.
+pub(crate) fn serving_standbys(
+    peers: &[Peer],
+    own: &Standbys,
+    present: &Pairs,
+    backends: &Backends,
+) -> Option<Standbys> {
+    let serving = peers.iter().filter(|peer| peer.stance == Stance::Serving);
+    let mut rules = serving.filter_map(|peer| find(STANDBY, &peer.rules));
+    let theirs = rules.clone().next()?;
+    let ours = pairs::digest(own);
+    if rules.any(|rule| rule.meaning == ours) {
+        return None;
+    }
+    let tag = |backend: &Backend| backends.tag_name(backend.tag);
+    let unknown = backends.iter().filter(|backend| {
+        let pair = present.get(tag(backend));
+        theirs.is_cut() && pair.is_some_and(|pair| pair.role(backend.id).is_standby())
+    });
+    let listed = backends.iter().filter(|backend| lists(theirs, backend.id));
+    let all = unknown.chain(listed);
+    Some(
+        all.map(|backend| (tag(backend).into(), backend.id.into()))
+            .collect(),
+    )
+}
+
+fn lists(rule: &PlacementRule, standby: BackendId) -> bool {
+    let standby = standby.to_string();
+    rule.value.split(' ').any(|name| name == standby)
+}
+
 /// The `standby` settings of all proxies that serve or may do so.
 pub(crate) struct StandbyViews<'a> {
     rules: Vec<(MemberId, &'a PlacementRule)>,
@@ -43,13 +80,13 @@ pub(crate) struct StandbyViews<'a> {
 impl<'a> StandbyViews<'a> {
     /// `proxies` includes this one, whose settings are `own`. `None`: all have the same settings.
     pub fn of(
-        proxies: &'a [Peer],
+        proxies: impl IntoIterator<Item = &'a Peer>,
         own: &'a Standbys,
         backends: &'a Backends,
         records: &'a Records,
     ) -> Option<StandbyViews<'a>> {
         let serving = proxies
-            .iter()
+            .into_iter()
             .filter(|proxy| proxy.hazard().is_some() && proxy.stance != Stance::Ended);
         let rules = serving.filter_map(|proxy| Some((proxy.proxy, find(STANDBY, &proxy.rules)?)));
         let rules = Vec::from_iter(rules);
@@ -87,7 +124,7 @@ impl<'a> StandbyViews<'a> {
         if rule.meaning == pairs::digest(self.own) {
             return Some(self.own.values().any(|standby| standby.backend == backend));
         }
-        let is_listed = |id: BackendId| rule.value.split(' ').any(|name| name == id.to_string());
+        let is_listed = |id| lists(rule, id);
         let is_complete = !rule.is_cut()
             || idle_backends(self.own, self.backends, self.records)
                 .into_iter()

@@ -55,8 +55,8 @@ pub(crate) struct RulesKeeper {
     announced: Mono,
     /// Roll calls from this serial on are sent behind our present stance and rules.
     first_roll_call: u64,
-    /// With [`Stance::Changing`]: the rules that are new.
-    changing: Vec<PlacementRule>,
+    /// With [`Stance::Changing`]: the settings that are new.
+    changing: Vec<String>,
     /// The others have a line of another process of this name, and ignore ours.
     is_outdated: bool,
     /// Two processes of one name would outbid each other without a pause.
@@ -128,7 +128,7 @@ impl RulesKeeper {
                 .max(own.number.saturating_add(FIRST_NUMBERS));
             self.own.stance = own.stance;
             self.own.rules.clone_from(&own.rules);
-            self.changing.clone_from(&own.rules);
+            self.changing = settings_of(&own.rules);
             for line in others {
                 self.take(line, tier);
             }
@@ -154,11 +154,11 @@ impl RulesKeeper {
             (_, Service::Witness) => Stance::Uninvolved,
             (Stance::Uninvolved, _) | (Stance::Drained, Service::Lookups) => Stance::Opening,
             (Stance::Serving, _) if tier.has_fencing() && !new.is_empty() => {
-                self.changing = new;
+                self.changing = settings_of(&new);
                 Stance::Changing
             }
             (Stance::Changing, _) => {
-                self.changing.clone_from(&rules);
+                self.changing = settings_of(&rules);
                 Stance::Changing
             }
             (stance, _) => stance,
@@ -187,7 +187,7 @@ impl RulesKeeper {
 
     /// An operator wants this proxy to accept clients, which confirms its rules. After a lesser obstacle it waits, and
     /// opens by itself.
-    pub fn resume(&mut self, tier: &TierState) -> Result<(), Refusal> {
+    pub fn confirm(&mut self, tier: &TierState) -> Result<(), Refusal> {
         let peers = self.peers(tier);
         match serving_obstacle(&unshared(&self.own.rules, &peers), &peers) {
             Some(obstacle)
@@ -205,13 +205,17 @@ impl RulesKeeper {
     /// The other proxies that are not known to have gone, and this one.
     pub fn all_proxies(&self, tier: &TierState) -> Vec<Peer> {
         let mut proxies = self.peers(tier);
-        proxies.push(Peer {
+        proxies.push(self.as_peer());
+        proxies
+    }
+
+    fn as_peer(&self) -> Peer {
+        Peer {
             proxy: self.own.proxy,
             stance: self.own.stance,
             contact: Contact::Heard,
             rules: self.own.rules.clone(),
-        });
-        proxies
+        }
     }
 
     /// Handles a received RULES line.
@@ -223,17 +227,19 @@ impl RulesKeeper {
         self.rules_changed(tier);
     }
 
-    /// A proxy may have other rules now. Users follow them in a handshake, so the expiry cannot wait for the review.
+    /// A proxy may have other rules now. Users follow them in a handshake, which cannot wait for the review.
     pub fn rules_changed(&mut self, tier: &mut TierState) {
-        self.follow_expiry(&self.peers(tier), tier);
+        self.follow_serving(&self.peers(tier), tier);
         self.request_review();
     }
 
-    /// A proxy that does not serve still passes its users on to one that starts. So it must not forget them sooner than
-    /// those that serve.
-    fn follow_expiry(&self, peers: &[Peer], tier: &mut TierState) {
+    /// A proxy that does not serve still passes its users on to one that starts. So it must keep those that the
+    /// serving proxies keep, by their expiry and their standbys.
+    fn follow_serving(&self, peers: &[Peer], tier: &mut TierState) {
         let longest = longest_expiry(peers).filter(|_| !self.own.stance.serves());
         tier.keep_users_for(longest.unwrap_or(0));
+        let has_own_standbys = matches!(self.own.stance, Stance::Serving | Stance::Uninvolved);
+        tier.follow_standbys_of(if has_own_standbys { &[] } else { peers });
     }
 
     /// Returns whether the line must be passed on.
@@ -292,8 +298,9 @@ impl RulesKeeper {
         self.drained = drained;
         let stance = self.local_stance(table.proxy(), tier);
         let drift = self.drift(tier).filter(|_| stance.is_candidate());
+        tier.refresh(table);
         let mut rules = tier.rules_of(&self.configured, tier.standbys());
-        standbys::show_remaining_users(&mut rules, self.all_proxies(tier), tier, table);
+        standbys::show_remaining_users(&mut rules, tier, table);
         rules.extend(drift.as_ref().map(|_| drift::unconfirmed()));
         self.set_line(
             drift.as_ref().map_or(stance, |_| Stance::Waiting),
@@ -314,7 +321,7 @@ impl RulesKeeper {
             tier.set_served_rules(&self.configured.rules);
         }
         self.report(obstacle, &peers, tier);
-        self.follow_expiry(&peers, tier);
+        self.follow_serving(&peers, tier);
         tier.set_rules_gate(self.gate(tier));
         self.repeat_and_plan(&peers, tier);
         self.reviewed = Some(tier.snapshot().generation);
@@ -390,7 +397,7 @@ impl RulesKeeper {
     fn try_to_change(&mut self, peers: &[Peer], tier: &mut TierState) -> Option<Obstacle> {
         // The effect of `standby` may have changed since.
         let mut changing = self.own.rules.clone();
-        changing.retain(|rule| self.changing.iter().any(|new| new.setting == rule.setting));
+        changing.retain(|rule| self.changing.contains(&rule.setting));
         let heard = peers.iter().filter(|peer| peer.contact == Contact::Heard);
         let new = unshared(&changing, heard);
         if !self.is_informed(&new, tier) {
@@ -502,7 +509,7 @@ impl RulesKeeper {
         // The wait goes on while the roll call behind the last obstacle is on its way.
         let earlier = self.status.obstacle.take();
         let since = self.status.waiting_since.unwrap_or(tier.now().mono);
-        let held_down = standbys::held_down(&self.all_proxies(tier), tier);
+        let held_down = standbys::held_down(peers.iter().chain([&self.as_peer()]), tier);
         let lasts = |earlier: &Obstacle| {
             self.own.stance.is_candidate() && earlier.reason != Reason::FileChanged
         };
@@ -526,4 +533,8 @@ impl RulesKeeper {
             held_down,
         };
     }
+}
+
+fn settings_of(rules: &[PlacementRule]) -> Vec<String> {
+    rules.iter().map(|rule| rule.setting.clone()).collect()
 }

@@ -66,7 +66,7 @@ impl Ring {
     /// Another proxy serves by other rules, and none by those of this one.
     pub fn confirm_rules(&mut self) -> Result<(), Refusal> {
         let keeper = self.rules.as_mut();
-        keeper.map_or(Ok(()), |keeper| keeper.resume(&self.tier))
+        keeper.map_or(Ok(()), |keeper| keeper.confirm(&self.tier))
     }
 
     /// What a new neighbour or the next process is told: this proxy's line, and then those of the others.

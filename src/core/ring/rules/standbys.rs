@@ -11,20 +11,30 @@ use crate::ring::driver::{CommandError, FailbackError, Table, TierCommand};
 use crate::ring::tier::TierState;
 use crate::users::SHARDS;
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{PlacementRule, Stance};
+use homing_wire::ring::PlacementRule;
 
-fn views<'a>(proxies: &'a [Peer], tier: &'a TierState) -> Option<StandbyViews<'a>> {
+fn views<'a>(
+    proxies: impl IntoIterator<Item = &'a Peer>,
+    tier: &'a TierState,
+) -> Option<StandbyViews<'a>> {
     StandbyViews::of(proxies, tier.standbys(), tier.backends(), tier.records())
+}
+
+fn has_failed_over(backend: &Backend, tier: &TierState) -> bool {
+    let tag = tier.backends().tag_name(backend.tag);
+    tier.records().get(RecordKind::Failover, tag).is_some()
 }
 
 /// Whether the settings decide about a backend once it is up. After a failover the tag's record does.
 fn awaits_settings(backend: &Backend, tier: &TierState) -> bool {
-    let tag = tier.backends().tag_name(backend.tag);
-    backend.down && tier.records().get(RecordKind::Failover, tag).is_none()
+    backend.down && !has_failed_over(backend, tier)
 }
 
 /// The backends that must stay down. `proxies` includes this one.
-pub(super) fn held_down(proxies: &[Peer], tier: &TierState) -> BTreeMap<BackendId, StandbyDispute> {
+pub(super) fn held_down<'a>(
+    proxies: impl IntoIterator<Item = &'a Peer>,
+    tier: &'a TierState,
+) -> BTreeMap<BackendId, StandbyDispute> {
     let Some(views) = views(proxies, tier) else {
         return BTreeMap::new();
     };
@@ -34,24 +44,18 @@ pub(super) fn held_down(proxies: &[Peer], tier: &TierState) -> BTreeMap<BackendI
         .collect()
 }
 
-/// Gives the `standby` rule another effect while this proxy has users at a backend that is down, and that another proxy
-/// takes for a standby. That one would forget those users, and place them again. So it must wait until they have moved.
+/// Gives the `standby` rule another effect while one of its standbys still has users at the proxies that serve. They may
+/// have sessions, also if that backend is down. By its own setting this proxy would place them again, so it must wait.
 pub(super) fn show_remaining_users(
     rules: &mut [PlacementRule],
-    mut proxies: Vec<Peer>,
     tier: &TierState,
     table: &mut impl Table,
 ) {
-    // Otherwise the effect would end as soon as that proxy waits for it.
-    for proxy in proxies
-        .iter_mut()
-        .filter(|proxy| proxy.stance == Stance::Waiting)
-    {
-        proxy.stance = Stance::Opening;
-    }
-    let held = held_down(&proxies, tier);
-    let mut backends = held.keys().filter_map(|&id| tier.backends().find(id));
-    let has_users = backends.any(|backend| {
+    let standbys = tier.standbys().values();
+    let standbys = standbys.filter_map(|standby| tier.backends().find(standby.backend));
+    let mut in_use = standbys
+        .filter(|backend| !has_failed_over(backend, tier) && tier.must_serve(backend).is_ok());
+    let has_users = in_use.any(|backend| {
         let slot = usize::from(backend.slot.0);
         (0..SHARDS).any(|shard| {
             table.with(shard, |shard| {

@@ -4,7 +4,9 @@
 use super::TierState;
 use crate::expiry::Expiry;
 use crate::pairs::{self, Standbys};
-use crate::placement_rules::{ConfiguredRules, RulesGate, Service, meaning, no_clients};
+use crate::placement_rules::{
+    ConfiguredRules, Peer, RulesGate, Service, meaning, no_clients, serving_standbys,
+};
 use crate::ring::driver::{ConnId, Event};
 use crate::snapshot_builder::SnapshotBuilder;
 use homing_wire::ring::{Command, MemberId, PlacementRule, Settings};
@@ -35,8 +37,19 @@ impl TierState {
         if self.has_fencing() {
             expiry = expiry.fenced();
         }
-        self.is_stale |= self.builder.expiry() != expiry;
-        self.builder.set_expiry(expiry);
+        self.is_stale |= self.builder.set_expiry(expiry);
+    }
+
+    /// Goes by the standbys of those `peers` that serve, unless one of them has ours.
+    pub fn follow_standbys_of(&mut self, peers: &[Peer]) {
+        let builder = &self.builder;
+        let theirs = serving_standbys(
+            peers,
+            builder.standbys(),
+            builder.pairs(),
+            builder.backends(),
+        );
+        self.is_stale |= self.builder.follow_standbys(theirs);
     }
 
     /// Has the state thread save the rules by which this proxy serves.
