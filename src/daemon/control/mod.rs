@@ -87,6 +87,7 @@ use homing_dovecot::sessions;
 use homing_dovecot::upgrade::TransferredRelay;
 use homing_migration::Copies;
 use homing_os::{executor, threads};
+use homing_proxy::config::ProxyFiles;
 use homing_proxy::config::ServiceBuilder;
 use homing_proxy::{MailProxy, MailThreads};
 use homing_settings::network::SystemNetwork;
@@ -146,6 +147,8 @@ pub struct Origin {
     pub before: Option<ReceivedState>,
     /// The file of `user_map`, which was read while the process before this one still served.
     pub map_file: Option<MapFile>,
+    /// The files of the mail services, if they were read then too.
+    pub proxy_files: Option<ProxyFiles>,
     /// The configuration file, as the command line names it.
     pub config_file: std::path::PathBuf,
     /// How another process takes over from this one; `None`: none may.

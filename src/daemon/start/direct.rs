@@ -105,7 +105,7 @@ pub(super) fn direct(
     let has_relays = origin.before.iter().any(|it| !it.relays.is_empty());
     let serves_dovecot = has_relays || settings.serves_dovecot();
     let lease_end = origin.before.as_ref().map(|before| before.lease());
-    let mail = load_services(&shared, origin.before.as_mut())?;
+    let mail = load_services(&shared, origin.proxy_files.take(), origin.before.as_mut())?;
     let restored = match &mut origin.before {
         Some(before) => &mut before.restored,
         None => &mut RestoredParts::default(),
@@ -167,12 +167,13 @@ pub(super) fn direct(
 /// Loads the files of the mail services. In an upgrade the old process gets the error too, and tells the operator.
 fn load_services(
     shared: &SharedConfig,
+    files: Option<ProxyFiles>,
     mut before: Option<&mut ReceivedState>,
 ) -> Result<Option<ServiceBuilder>, Refused> {
     let restored = before
         .as_mut()
         .map(|before| take(&mut before.restored.mail.services));
-    let loaded = ServiceBuilder::restoring(shared, restored.unwrap_or_default());
+    let loaded = ServiceBuilder::restoring(shared, files, restored.unwrap_or_default());
     let loaded = loaded.map_err(Refused::config).and_then(|services| {
         let settings = shared.current();
         // The services have loaded these, and the CRLs of those CAs.

@@ -210,6 +210,7 @@ fn start(
     let cores = args.cores;
     let kept = state::recall(&settings);
     let origin = Origin {
+        proxy_files: None,
         source: control_source(None)?,
         keeper: Some(keeper),
         certificates,
@@ -281,6 +282,7 @@ fn start_service(
     };
     let kept = state::recall(&settings);
     let origin = Origin {
+        proxy_files: None,
         source: control_source(Some(service.death_watch))?,
         keeper: None,
         certificates: CertificateLoader::new(&settings),

@@ -16,6 +16,8 @@ use crate::upgrade::give::{Program, is_fallback};
 use crate::upgrade::listeners::ListenerPlan;
 use crate::upgrade::take::OldProcess;
 use homing_cluster::user_map::MapFile;
+use homing_proxy::config::ProxyFiles;
+use homing_settings::mail::serves_mail;
 use homing_settings::{Config, Listener, Sockets};
 
 /// Takes over, and directs until told to stop.
@@ -29,6 +31,7 @@ pub(super) fn run_as_successor(
     let Prepared {
         mut plan,
         map_file,
+        proxy_files,
         certificates,
     } = ready.inspect_err(|refused| old.refuse(&refused.sentence))?;
     let (mut all, saved) = old.take_all(&settings).map_err(Refused::environment)?;
@@ -60,6 +63,7 @@ pub(super) fn run_as_successor(
         left: Vec::new(),
         before: Some(all),
         map_file,
+        proxy_files,
         config_file: args.file.clone(),
         succession: Some(succession(&settings, &args.file)?),
         master: None,
@@ -74,6 +78,7 @@ pub(super) fn run_as_successor(
 struct Prepared {
     plan: ListenerPlan,
     map_file: Option<MapFile>,
+    proxy_files: Option<ProxyFiles>,
     certificates: Option<CertificateLoader>,
 }
 
@@ -93,6 +98,8 @@ fn get_ready(
     prepare(args, settings, &[], false)?;
     drop_privileges(settings)?;
     let map_file = faults::map_file(settings)?;
+    let proxy_files = serves_mail(settings).then(|| ProxyFiles::read(settings));
+    let proxy_files = proxy_files.transpose().map_err(Refused::config)?;
     let (offer, keeper) = old.offer().map_err(Refused::environment)?;
     // A process that stands in for a dead one saves the sessions, whatever the files hold.
     let certificates = match keeper.as_ref().filter(|_| !is_fallback()) {
@@ -102,6 +109,7 @@ fn get_ready(
     Ok(Prepared {
         plan: ListenerPlan::make(settings, &offer, keeper)?,
         map_file,
+        proxy_files,
         certificates,
     })
 }

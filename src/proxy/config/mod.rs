@@ -310,15 +310,16 @@ impl ServiceBuilder {
     /// # Errors
     /// A file cannot be used: which one, and why.
     pub fn of(shared: &SharedConfig) -> Result<Option<ServiceBuilder>, SetupError> {
-        ServiceBuilder::restoring(shared, RestoredServices::default())
+        ServiceBuilder::restoring(shared, None, RestoredServices::default())
     }
 
-    /// As [`ServiceBuilder::of`], with what an upgrade has transferred.
+    /// As [`ServiceBuilder::of`], with what an upgrade has transferred, and the `files` that it has read ahead.
     ///
     /// # Errors
     /// A file cannot be used: which one, and why.
     pub fn restoring(
         shared: &SharedConfig,
+        files: Option<ProxyFiles>,
         restored: RestoredServices,
     ) -> Result<Option<ServiceBuilder>, SetupError> {
         let settings = &shared.current();
@@ -344,14 +345,15 @@ impl ServiceBuilder {
             configured: OnceLock::new(),
         });
         let secured = Secured::open(stored(FileKind::TLS_BACKENDS), shared.clone());
-        let link = BackendLink::of(settings)?;
+        let files = files.map_or_else(|| ProxyFiles::read(settings), Ok)?;
         if settings.for_any_backend(|it| !it.verifies_backends()) {
             warn_unverified(store.is_some());
         }
-        check_spool_dir(settings);
         let limit = mail_sessions(settings);
-        let secrets = tickets::read_secrets(settings)?;
-        let tickets = Arc::new(TicketKeys::new(secrets, restored.ticket_secrets));
+        let tickets = Arc::new(TicketKeys::new(
+            files.ticket_secrets,
+            restored.ticket_secrets,
+        ));
         let server = homing_certificates::server(&certificates, &tickets, &settings.tls_policy());
         let penalties = SharedPenalties::new(shared.clone(), limit.most);
         let mut services = ServiceBuilder {
@@ -360,12 +362,12 @@ impl ServiceBuilder {
             certificates,
             own_certificate,
             tickets,
-            client_authorities: ClientAuthorities::of(settings)?,
-            password_check: PasswordCheck::of(settings)?,
-            doveadm: Arc::new(doveadm_passwords(settings)?),
+            client_authorities: files.client_authorities,
+            password_check: files.password_check,
+            doveadm: files.doveadm,
             passed: Vec::new(),
-            link: Arc::new(link),
-            names: names_with_warnings(settings)?,
+            link: files.link,
+            names: files.names,
             secured: Arc::new(secured),
             penalties: Arc::new(penalties.restoring(restored.penalties)),
             limit,
