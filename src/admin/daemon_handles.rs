@@ -86,6 +86,8 @@ impl DaemonHandles {
             gives_verdict: true,
             gives_notes: true,
             reads_invocations: true,
+            paces: true,
+            health_floor: Some(self.user_table.config().load().health_floor),
             is_mail_only: serves_only_mail(&self.user_table.config().load()),
             has_homes: !self.user_table.homes.is_idle(&self.user_table.snapshot()),
             attacks: self.mail.brute_force.count_attacks().unwrap_or(0),

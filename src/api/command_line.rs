@@ -56,7 +56,7 @@ fn action_text(action: &Command, within: Option<u32>) -> Option<String> {
         }
         Command::HostFlush(None) => "flush --force-flush all".to_owned(),
         Command::HostFlush(Some(backend)) => format!("flush --force-flush {backend}"),
-        Command::DrainBegin { backend, rate } if within.is_none() && rate.get() != MAX_RATE => {
+        Command::DrainBegin { backend, rate, .. } if within.is_none() && rate.get() != MAX_RATE => {
             format!("{} {pace} --rate {rate}", on_backend("drain", backend))
         }
         Command::DrainBegin { backend, .. } => format!("{} {pace}", on_backend("drain", backend)),

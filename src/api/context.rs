@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use homing_core::UserHash;
-use homing_core::ring::{Graceful, Request, TierCommand};
+use homing_core::ring::{DrainPace, Graceful, Request, TierCommand};
 use homing_core::user_hash::Template;
 use homing_mail::name::{Rules, hashed};
 use homing_wire::admin::{Command, User, Weight};
@@ -49,6 +49,7 @@ impl Context {
             Command::HostResetUsers {
                 backend,
                 max_parallel,
+                ..
             } => {
                 let max = max_parallel.map(|max| max.get() as usize);
                 return Some(Request::ResetUsers { backend, max });
@@ -79,7 +80,19 @@ impl Context {
             Command::HostDown(ip) => TierCommand::Down(ip),
             Command::HostRemove(ip) => TierCommand::Remove(ip),
             Command::HostFlush(Some(ip)) => TierCommand::ForgetUsers(ip),
-            Command::DrainBegin { backend: ip, rate } => TierCommand::Drain(ip, rate),
+            Command::DrainBegin {
+                backend,
+                rate,
+                paced,
+                deferred,
+            } => TierCommand::Drain(
+                backend,
+                DrainPace {
+                    rate,
+                    is_paced: paced,
+                    is_deferred: deferred,
+                },
+            ),
             Command::DrainCancel(ip) => TierCommand::CancelDrain(ip),
             Command::UserMove { ref user, backend } => match self.hash(user) {
                 UserHash(0) => return None,
@@ -107,11 +120,16 @@ impl Context {
             Command::UserKick { user, .. } => self.hash(&User::Name(user.clone())),
             _ => UserHash(0),
         };
+        let rate = match command {
+            Command::HostResetUsers { rate, .. } => rate.map(|rate| rate.0),
+            _ => None,
+        };
         let request = Box::new(self.ring_request(command)?);
         Some(Request::Graceful(Graceful {
             request,
             user,
             seconds,
+            rate,
         }))
     }
 }

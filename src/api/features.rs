@@ -28,6 +28,11 @@ pub struct Features {
     pub gives_notes: bool,
     /// `HOMING-REQUEST` may carry the client's [command line](crate::command_line::ReportInvocation).
     pub reads_invocations: bool,
+    /// The daemon knows paced and deferred drains, the rate of a flush, and
+    /// [`ShowMoveRates`](crate::move_rates::ShowMoveRates).
+    pub paces: bool,
+    /// The daemon's `health_floor`.
+    pub health_floor: Option<u32>,
     /// The daemon serves mail clients, and has no listener for Dovecot's processes.
     pub is_mail_only: bool,
     /// The daemon has a `user_map` or a suspension.

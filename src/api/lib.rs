@@ -54,6 +54,7 @@ pub mod http;
 pub mod in_service;
 pub mod json_command;
 pub mod last_command;
+pub mod move_rates;
 pub mod names;
 pub mod operator;
 pub mod outcome;

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use crate::answer_encoding::AnswerEncoding;
 use crate::homes::RingHomes;
+use crate::move_rates::MoveRates;
 use crate::requests::{ApiError, ApiResult, Completed, RingSessions, RingWhy};
 use crate::ring_report::{Answers, proxy_name};
 use crate::tier::{
@@ -24,6 +25,7 @@ pub enum Outcome<Reply> {
     /// The request is carried out, and this is its reply.
     Reply(Reply),
     /// The ring must make this change. The reply is [`Completed`], once the change is in force at this proxy.
+    /// [`Request::MoveRates`] changes nothing, and its reply is the ring's answer.
     Change(Request),
     /// All proxies must answer this query. The reply is the report of their answers.
     Query(RingQuery),
@@ -51,8 +53,10 @@ impl<Reply: Serialize> Outcome<Reply> {
 /// # Errors
 /// The ring has not made the change.
 pub fn change_reply(request: &Request, answer: &Answer) -> ApiResult {
-    let Answer::Failed(error) = answer else {
-        return Ok(json!(Completed::Done));
+    let error = match answer {
+        Answer::Failed(error) => error,
+        Answer::MoveRates(rates) => return Ok(json!(MoveRates::from(*rates))),
+        Answer::Done | Answer::Unconfirmed(_) => return Ok(json!(Completed::Done)),
     };
     Err(match request {
         Request::Failover(failover) => failback_error(&failover.tag, error),

@@ -16,6 +16,7 @@ use crate::homes::{ChangeSuspension, HomesReport, ListSuspensions, RingHomes, Su
 use crate::http::documents::{UserPlaces, Whys};
 use crate::http::routes::{Answers, CURSOR, LIMIT, Method, Route, TAG, schema};
 use crate::http::{Arguments, Document, Problem};
+use crate::move_rates::{MoveRates, ShowMoveRates};
 use crate::names::{ListNames, Names};
 use crate::operator::backends::{BackendChange, ChangeBackend, Done, NewBackend, NewWeight};
 use crate::operator::disable::DisableBackends;
@@ -139,6 +140,8 @@ requests! {
         "Opens the mail listeners of this proxy again.";
     ShowSandbox -> Sandbox: Get "/api/v1/sandbox",
         "The layers of the sandbox that are in force in this process, and why the others are not.";
+    ShowMoveRates -> MoveRates: Get "/api/v1/move-rates",
+        "How many users a second the tier can move now, by drains and rebalances.";
     ListNames -> Names: Get "/api/v1/names",
         "The DNS names of the named backends and proxies that this proxy has seen.";
     ShowUserMap -> UserMapStatus: Get "/api/v1/user-map",

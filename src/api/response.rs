@@ -204,7 +204,7 @@ impl Response {
 impl From<&Answer> for Response {
     fn from(answer: &Answer) -> Response {
         Response::Status(match answer {
-            Answer::Done => Reply::Ok,
+            Answer::Done | Answer::MoveRates(_) => Reply::Ok,
             Answer::Unconfirmed(proxies) => {
                 let addresses = proxies.iter().map(|it| it.released_form());
                 return Response::Unconfirmed(addresses.map(|it| it.to_string()).collect());

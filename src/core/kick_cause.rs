@@ -195,11 +195,14 @@ impl RecentCommands {
     ) -> Option<KickCause> {
         let new_backend = session.home.filter(|&home| Some(home) != session.backend);
         let has_left = new_backend.is_some() || session.is_moving;
+        // An evacuation disconnects clients before their users move.
+        let mut backends = snapshot.backends.iter().flatten();
+        let is_down = backends.any(|known| Some(known.id) == session.backend && known.shown.down);
         let moved = new_backend.and_then(|to| self.get(Subject::Move(session.user, to), now));
         let (what, command) = match (self.get(Subject::Kick(session.name), now), moved) {
             (Some(kick), _) if !has_left => ("kick", Some(kick)),
             (_, Some(moved)) => ("move", Some(moved)),
-            _ if !has_left && session.home.is_some() => return None,
+            _ if !has_left && session.home.is_some() && !is_down => return None,
             _ => self
                 .cause_at(session.backend?, snapshot, now)
                 .or(new_backend.map(|_| ("move", None)))?,

@@ -119,7 +119,8 @@ declare_settings! {
     move_timeout: Duration = "30 s", Live, range(5, 3600);
 
     /// Users moved at a time by one flush, unless the command says otherwise. Users who wait to leave a backend that is
-    /// down go first. They count against this limit only if you set it, or have a flush script.
+    /// down go first. They, and the users of a command with --within or --rate, count against this limit only if you
+    /// set it, or have a flush script.
     director_max_parallel_moves: u32 = "100", Live, at_least(1);
 
     /// Kicks by administrators that may be in progress at a time.

@@ -41,6 +41,7 @@ pub use tier::{health, network, user_map};
 
 pub use config::{Config, key};
 pub use diff::{Change, diff};
+pub use grammar::ranges::address_range;
 pub use grammar::written::place_text;
 pub use homing_wire::health::CheckTls;
 pub use import::import_dovecot;

@@ -7,6 +7,7 @@
 //! Monotonic times are valid in both processes, since they run on one machine.
 
 use std::net::{IpAddr, SocketAddr};
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -167,6 +168,7 @@ names! {
     Leave: "leave",
     Vec<GracefulCommand>: "graceful commands",
     Vec<WaitingCommand>: "waiting commands",
+    Vec<FlushPace>: "paced flushes",
     RingKnowledge: "ring",
     Vec<crate::ring::RulesLine>: "placement rules",
     Vec<StoredEvent>: "events",
@@ -381,6 +383,20 @@ pub struct WaitingCommand {
     pub until: Option<u64>,
     /// For a move that is not graceful: how much longer it may wait for the user's deliveries.
     pub wait_left: Duration,
+    /// For a flush whose operator has set its pace. It travels in a section of its own.
+    #[serde(skip)]
+    pub pace: Option<FlushPace>,
+}
+
+/// The pace of a [`GracefulAction::Flush`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FlushPace {
+    /// The [`WaitingCommand::ticket`].
+    pub ticket: u64,
+    /// Users a second.
+    pub rate: NonZeroU32,
+    /// The operator has also chosen how many users move at a time.
+    pub has_own_limit: bool,
 }
 
 /// What a proxy knew of the others when it left the ring. Times are monotonic nanoseconds.
@@ -675,6 +691,7 @@ mod tests {
             action: GracefulAction::Move(8, BackendId::new(ip(2))),
             until: None,
             wait_left: Duration::from_secs(25),
+            pace: None,
         };
         assert_in_frame(GOLDEN_LATE, &vec![command]);
         let knowledge = RingKnowledge {

@@ -130,6 +130,7 @@ fn a_planned_move_cuts_commands_but_no_delivery() {
 fn a_graceful_move_of_a_user_who_is_never_quiet_cuts_no_command() {
     let stats = move_busy_user(|request, user| {
         Request::Graceful(Graceful {
+            rate: None,
             request: Box::new(request),
             user,
             seconds: 40,

@@ -140,6 +140,7 @@ impl World {
             },
         };
         let graceful = Graceful {
+            rate: None,
             request: Box::new(request),
             user: UserHash(hash),
             seconds: self.claims.pick(&[2, 8, 30]),
@@ -154,7 +155,7 @@ impl World {
         let backend = backend_ip(self.more.index(self.options.backends) + 100 * tag);
         let rate = NonZeroU32::new(self.more.pick(&[1, 5, 100])).unwrap_or(NonZeroU32::MIN);
         let request = match self.more.below(4) {
-            0 | 1 => Request::Command(TierCommand::Drain(backend, rate)),
+            0 | 1 => Request::Command(TierCommand::Drain(backend, rate.into())),
             2 => Request::Command(TierCommand::CancelDrain(backend)),
             _ => Request::ResetUsers {
                 backend: self.more.percent(50).then_some(backend),
@@ -215,7 +216,7 @@ impl World {
         let downs = asked.and_then(|asked| asked.downs);
         self.last_answer = Some(answer.clone());
         match answer {
-            Answer::Unconfirmed(_) => {}
+            Answer::Unconfirmed(_) | Answer::MoveRates(_) => {}
             Answer::Done => {
                 self.stats.orders += 1;
                 self.weights.extend(weighs);
@@ -435,7 +436,7 @@ impl World {
         self.drained = Some(backend);
         // It takes the weight away.
         self.weights.remove(&backend);
-        self.give_command(n, TierCommand::Drain(backend, rate));
+        self.give_command(n, TierCommand::Drain(backend, rate.into()));
     }
 }
 

@@ -101,7 +101,7 @@ impl Site<'_> {
     }
 
     fn drain_and_reboot(&mut self, backend: BackendId) {
-        let drain = TierCommand::Drain(backend, NonZeroU32::new(10).unwrap());
+        let drain = TierCommand::Drain(backend, NonZeroU32::new(10).unwrap().into());
         self.world.ask(0, &Request::Command(drain));
         self.intentions.weights.insert(backend, 0);
         self.pass(30 * SECOND);

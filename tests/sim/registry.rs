@@ -241,7 +241,7 @@ impl SimTable {
         for (number, manner) in meant.into_iter().zip(manners) {
             let user = registry.connections[&number].hash();
             let end = match manner {
-                Manner::Now => End::Now,
+                Manner::Now | Manner::Disconnect => End::Now,
                 Manner::Gracefully(_) => End::Within(registry.quiet.kick_grace(user, now)),
                 Manner::IfMisplaced => End::IfMisplaced,
                 Manner::Spared => continue,
@@ -271,7 +271,9 @@ impl SimTable {
 
 impl LocalProxy for SimTable {
     fn end_sessions(&mut self, request: EndSessions<'_>) -> usize {
-        self.end_unregistered(request.scope());
+        if !matches!(request, EndSessions::Evacuated { .. }) {
+            self.end_unregistered(request.scope());
+        }
         let (_, spared) = self.end_connections(request);
         spared
     }

@@ -34,6 +34,7 @@ mod net;
 mod node;
 mod options;
 mod ordinary_days;
+mod paced_moves;
 mod past;
 mod pod_scenarios;
 mod pods;

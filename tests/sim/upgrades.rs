@@ -218,7 +218,10 @@ fn other_backend(than: BackendId) -> BackendId {
 fn give_command(world: &mut World, asker: usize, user: UserHash, from: BackendId) {
     let mut request = match world.rng.below(3) {
         0 => Request::Command(TierCommand::Move(user, other_backend(from))),
-        1 => Request::Command(TierCommand::Drain(from, NonZeroU32::new(100).unwrap())),
+        1 => Request::Command(TierCommand::Drain(
+            from,
+            NonZeroU32::new(100).unwrap().into(),
+        )),
         _ => {
             let no_weight = TierCommand::UpdateBackend {
                 backend: from,
@@ -235,6 +238,7 @@ fn give_command(world: &mut World, asker: usize, user: UserHash, from: BackendId
     };
     if world.rng.percent(40) {
         request = Request::Graceful(Graceful {
+            rate: None,
             request: Box::new(request),
             user,
             seconds: world.rng.pick(&[2, 8, 600]),

@@ -63,6 +63,12 @@ pub enum BackendChange {
         pace: Pace,
         /// Waits until each user's sessions are idle, this many seconds at most.
         graceful: Option<NonZeroU32>,
+        /// The operator has set the pace, so it may exceed what the limit on parallel moves allows.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        paced: bool,
+        /// The users stay until the change is repeated, for a minute at most.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        deferred: bool,
     },
     /// Ends a drain, and restores the backend's weight.
     CancelDrain,
@@ -126,9 +132,20 @@ impl Operation for ChangeBackend {
             BackendChange::Remove => Command::HostRemove(backend),
             BackendChange::Hold => Command::HealthHold(backend),
             BackendChange::Release => Command::HealthRelease(backend),
-            BackendChange::Drain { pace, graceful } => {
+            BackendChange::Drain {
+                pace,
+                graceful,
+                paced,
+                deferred,
+            } => {
                 let rate = pace.rate(proxy, backend).await?;
-                Command::DrainBegin { backend, rate }.gracefully(graceful.map(u32::from))
+                Command::DrainBegin {
+                    backend,
+                    rate,
+                    paced,
+                    deferred,
+                }
+                .gracefully(graceful.map(u32::from))
             }
             BackendChange::CancelDrain => Command::DrainCancel(backend),
         };

@@ -42,6 +42,7 @@ impl Operation for DisableBackends {
                 backend: Some(backend),
                 options: FlushOptions::default(),
                 counts: true,
+                rate: None,
             };
             flushes.push(flush.run(proxy).await?);
         }

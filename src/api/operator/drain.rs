@@ -44,7 +44,12 @@ impl DrainBody {
         }
         let needed = || Problem::bad("`rate` or `gentle` is needed: how fast users leave");
         let pace = Pace::of(rate, graceful).ok_or_else(needed)?;
-        Ok(BackendChange::Drain { pace, graceful })
+        Ok(BackendChange::Drain {
+            pace,
+            graceful,
+            paced: false,
+            deferred: false,
+        })
     }
 }
 
@@ -56,20 +61,26 @@ impl Pace {
         rate.map(Pace::Rate).or(within)
     }
 
+    /// Users a second, for this many users.
+    pub fn rate_for(self, users: u64) -> NonZeroU32 {
+        let rate = match self {
+            Pace::Rate(rate) => rate,
+            Pace::Within(seconds) => rate_for(users, seconds),
+        };
+        rate.min(NonZeroU32::new(MAX_RATE).unwrap_or(NonZeroU32::MAX))
+    }
+
     /// Users a second, for those that the backend has now.
     pub(super) async fn rate<C: Conversation>(
         self,
         proxy: &mut C,
         backend: BackendId,
     ) -> Result<NonZeroU32, C::Fault> {
-        let rate = match self {
-            Pace::Rate(rate) => rate,
-            Pace::Within(seconds) => {
-                let backends = proxy.hosts().await?;
-                rate_for(users_of(&backends, backend).unwrap_or(0), seconds)
-            }
+        let users = match self {
+            Pace::Rate(_) => None,
+            Pace::Within(_) => users_of(&proxy.hosts().await?, backend),
         };
-        Ok(rate.min(NonZeroU32::new(MAX_RATE).unwrap_or(NonZeroU32::MAX)))
+        Ok(self.rate_for(users.unwrap_or(0)))
     }
 }
 

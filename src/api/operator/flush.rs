@@ -12,7 +12,7 @@ use super::drain::users_of;
 use super::sessions::{Ended, end_sessions};
 use crate::Response;
 use crate::http::{Arguments, Document, Problem};
-use homing_wire::admin::{Command, Host, Whose};
+use homing_wire::admin::{Command, Host, Rate, Whose};
 use homing_wire::identity::BackendId;
 
 /// Moves users to the backends that the hash ring gives them.
@@ -25,6 +25,9 @@ pub struct FlushUsers {
     pub options: FlushOptions,
     /// Counts the sessions that end, which takes Dovecot a list of all.
     pub counts: bool,
+    /// Users a second, if the operator has set the pace of a graceful flush.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rate: Option<NonZeroU32>,
 }
 
 /// How users leave a backend.
@@ -80,6 +83,7 @@ impl Operation for FlushUsers {
             false => Command::HostResetUsers {
                 backend,
                 max_parallel: self.options.max_parallel,
+                rate: self.rate.map(Rate),
             },
         };
         let before = proxy.hosts().await?;
@@ -123,6 +127,7 @@ impl FlushUsers {
             backend,
             options,
             counts: args.counts()?,
+            rate: None,
         })
     }
 }

@@ -209,7 +209,15 @@ fn a_drain_has_the_rate_that_its_time_needs() {
             "HOST-LIST" => Some(UP),
             _ => Some("OK"),
         });
-        let done = block_on(change(BackendChange::Drain { pace, graceful }).run(&mut proxy));
+        let done = block_on(
+            change(BackendChange::Drain {
+                pace,
+                graceful,
+                paced: false,
+                deferred: false,
+            })
+            .run(&mut proxy),
+        );
         assert_eq!(done.expect("a reply").ended.reply, Response::OK);
         let sent = String::from_utf8_lossy(&proxy.sent);
         let commands: Vec<&str> = sent.lines().filter(|it| *it != "HOST-LIST").collect();

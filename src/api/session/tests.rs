@@ -91,6 +91,7 @@ fn names_are_hashed_and_questions_are_nothing_for_the_ring() {
         (
             "HOMING-GENTLY\t5\tUSER-KICK\tAlice",
             Some(Request::Graceful(Graceful {
+                rate: None,
                 request: Box::new(Request::Command(TierCommand::KickUser(b"Alice".to_vec()))),
                 user: alice,
                 seconds: 5,

@@ -48,6 +48,7 @@ use proxy::{histogram, mail, requests};
 use ring::members;
 use users::{migrate, placement, suspensions, user_map, why};
 
+use connection::backends::Target;
 use homing_api::operator::backends::BackendChange;
 use homing_api::operator::flush::FlushOptions;
 use homing_api::operator::users::KickUser;
@@ -58,19 +59,25 @@ pub(super) fn run(command: &OperatorCommand) -> ExitCode {
     exit(match command {
         OperatorCommand::Map(args) => placement::map(args),
         OperatorCommand::Add(args) => changes::add(args),
-        OperatorCommand::Update(args) => {
-            changes::change(&args.common, &args.host, BackendChange::Weight(args.weight))
-        }
+        OperatorCommand::Update(args) => changes::change(
+            &args.common,
+            &Target::from(&args.host),
+            BackendChange::Weight(args.weight),
+        ),
         OperatorCommand::Up(args) if args.release => {
-            up::up(&args.common, &args.host, Afterwards::Release)
+            up::up(&args.common, &Target::from(&args.host), Afterwards::Release)
         }
-        OperatorCommand::Up(args) => up::up(&args.common, &args.host, Afterwards::Hold),
+        OperatorCommand::Up(args) => {
+            up::up(&args.common, &Target::from(&args.host), Afterwards::Hold)
+        }
         OperatorCommand::Down(args) => {
-            changes::change(&args.common, &args.host, BackendChange::Down)
+            changes::change(&args.common, &Target::from(&args.host), BackendChange::Down)
         }
-        OperatorCommand::Remove(args) => {
-            changes::change(&args.common, &args.host, BackendChange::Remove)
-        }
+        OperatorCommand::Remove(args) => changes::change(
+            &args.common,
+            &Target::from(&args.host),
+            BackendChange::Remove,
+        ),
         OperatorCommand::Flush(args) => {
             let options = FlushOptions {
                 force: args.force_flush,
@@ -78,7 +85,7 @@ pub(super) fn run(command: &OperatorCommand) -> ExitCode {
                 graceful: args.graceful,
             };
             let host = Some(args.host.as_str()).filter(|host| *host != "all");
-            flush::run(&args.common, host, &options)
+            flush::run(&args.common, host, &options, false)
         }
         OperatorCommand::Move(args) => {
             let source = Source::new(&args.common).hashing(&args.hash);

@@ -186,6 +186,8 @@ pub struct Moving {
 #[derive(Debug, Default)]
 pub struct Moves {
     records: BTreeMap<MoveKey, Record>,
+    /// How many of the records this proxy has issued.
+    ours: usize,
     /// [`Record::deadline`] of every record.
     deadlines: BTreeSet<(Mono, MoveKey)>,
     /// Moves that a flush script has ended, and until when what others still say of the user's old
@@ -288,6 +290,7 @@ impl Moves {
             later: None,
         };
         self.records.insert(move_key, record);
+        self.ours += usize::from(record.ours);
         self.deadlines.insert((deadline, move_key));
         if begin.kick {
             out.push(Effect::Kick(begin.key));
@@ -441,6 +444,11 @@ impl Moves {
         self.records.len()
     }
 
+    /// How many of the moves this proxy has issued.
+    pub fn ours(&self) -> usize {
+        self.ours
+    }
+
     /// How far a user's move is; `None`: it is not moving.
     pub fn state(&self, key: UserKey) -> Option<State> {
         self.records
@@ -469,6 +477,7 @@ impl Moves {
         let Some(record) = self.records.remove(&move_key) else {
             return;
         };
+        self.ours -= usize::from(record.ours);
         self.deadlines.remove(&(record.deadline, move_key));
         if let Some(later) = record.later {
             self.later.insert(move_key, later);

@@ -8,6 +8,9 @@ use crate::snapshot::Snapshot;
 use crate::users::{Entry, awaits_move};
 use crate::{Mono, TagId, UserHash, UserKey};
 
+/// In how many shares the clients of a backend that is down are disconnected.
+const EVACUATION_SHARES: u32 = 30;
+
 /// A request to end sessions. The reason decides which sessions are meant, and the [`Manner`] in which each one ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EndSessions<'a> {
@@ -36,6 +39,14 @@ pub enum EndSessions<'a> {
         backend: BackendId,
         /// Whether deliveries and commands may finish.
         spares_tasks: bool,
+    },
+    /// The users of a backend that is down may move. The clients of one share of them are disconnected, so that they
+    /// log in again. A move still waits for the connections to the backend, but no roll call lists them.
+    Evacuated {
+        /// The backend.
+        backend: BackendId,
+        /// Counts up each second. [`EVACUATION_SHARES`] in a row have all users.
+        share: u32,
     },
     /// This backend's locator has changed. All connections to it end; the snapshot must hold up new ones already.
     Relocated(BackendId),
@@ -75,6 +86,8 @@ pub enum Manner {
     Now,
     /// When its user's action is complete, or the time for that is over.
     Gracefully(GracefulEnd),
+    /// At once, but it is no kick that anybody waits for.
+    Disconnect,
     /// Only if its owner finds the user at another backend.
     IfMisplaced,
     /// By itself, or by an earlier kick.
@@ -130,9 +143,9 @@ impl<'a> EndSessions<'a> {
             Self::Suspended(mailbox) | Self::NewHome { mailbox, .. } => {
                 SessionScope::Mailbox(mailbox)
             }
-            Self::Switched { backend, .. } | Self::Relocated(backend) => {
-                SessionScope::Backend(backend)
-            }
+            Self::Switched { backend, .. }
+            | Self::Evacuated { backend, .. }
+            | Self::Relocated(backend) => SessionScope::Backend(backend),
             Self::Displaced(None) | Self::Fenced => SessionScope::All,
         }
     }
@@ -156,6 +169,10 @@ impl<'a> EndSessions<'a> {
             Self::Suspended(_) => !session.is_relayed,
             Self::NewHome { tag, .. } => session.tag.is_some_and(|own| own != tag),
             Self::Switched { .. } => session.tag.is_some() && !session.is_kicked,
+            Self::Evacuated { share, .. } => {
+                let is_in_share = session.user.0 % EVACUATION_SHARES == share % EVACUATION_SHARES;
+                is_in_share && session.tag.is_some() && !session.is_task && !session.is_kicked
+            }
             Self::Relocated(_) => !session.is_kicked,
             Self::Displaced(_) | Self::Fenced => true,
         }
@@ -179,6 +196,7 @@ impl<'a> EndSessions<'a> {
                 Manner::Gracefully(GracefulEnd::Command)
             }
             Self::Displaced(_) => Manner::IfMisplaced,
+            Self::Evacuated { .. } => Manner::Disconnect,
             Self::Suspended(_) => GracefulEnd::Suspension.manner(session),
             Self::NewHome { .. } => GracefulEnd::NewHome.manner(session),
             Self::Switched { spares_tasks, .. } if spares_tasks && session.is_task => {
@@ -278,7 +296,10 @@ mod tests {
             mailbox: b"ann",
             tag,
         };
+        let evacuated = |share| EndSessions::Evacuated { backend, share };
         for (request, expected) in [
+            (evacuated(37), [Some(Manner::Disconnect), None, None, None]),
+            (evacuated(8), [None; 4]),
             (switched(true), [now, spared, None, None]),
             (switched(false), [now, now, None, None]),
             (EndSessions::Relocated(backend), [now, now, None, now]),

@@ -74,10 +74,11 @@ pub use backends::Recall;
 pub use commands::{GracePeriod, MAX_REQUESTS, MAX_URGENT_MOVES};
 pub use drains::{DrainState, Draining, MAX_DRAINS, MAX_RATE};
 pub use driver::{
-    Answer, Asker, Change, CommandError, ConnId, Event, FailbackError, FailoverRequest, Flush,
-    FlushResult, Graceful, HomesEvent, Input, Kick, Level, Limits, LocalProxy, LocalTask,
-    LocatorEvent, Notice, Now, Output, Permission, Promote, QueryEvent, QueryInput, Request,
-    RequestError, Resolved, Staying, Table, TagEvent, Ticket, TierCommand, Tls, VoteObstacle,
+    Answer, Asker, Change, CommandError, ConnId, DrainPace, Event, FailbackError, FailoverRequest,
+    Flush, FlushResult, Graceful, HomesEvent, Input, Kick, Level, Limits, LocalProxy, LocalTask,
+    LocatorEvent, MoveRates, Notice, Now, Output, Permission, Promote, QueryEvent, QueryInput,
+    Request, RequestError, Resolved, Staying, Table, TagEvent, Ticket, TierCommand, Tls,
+    VoteObstacle,
 };
 pub use leases::{FencingStatus, RETRANSMIT};
 pub use locators::stored_locators;
@@ -88,7 +89,7 @@ pub use views::{Report, RingView, Whereabouts};
 use backends::BackendLines;
 use commands::{
     CommandQueue, Evacuations, Flushes, GracefulCommands, InterruptedCommands, QuietQuestions,
-    Replies, TaskWaits, audit,
+    Replies, TaskWaits, TierPace, audit,
 };
 use leases::{Receipts, ReverseCalls, RollCalls};
 use locators::LocatorKeeper;
@@ -131,6 +132,7 @@ pub struct Ring {
     task_waits: TaskWaits,
     flushes: Flushes,
     evacuations: Evacuations,
+    pace: TierPace,
     interrupted: InterruptedCommands,
     /// What the process before knew of the others, until [`Input::Start`] uses it.
     restored: Option<RingKnowledge>,
@@ -185,6 +187,7 @@ impl Ring {
             task_waits: TaskWaits::default(),
             flushes: Flushes::default(),
             evacuations: Evacuations::default(),
+            pace: TierPace::default(),
             interrupted: InterruptedCommands::default(),
             restored: None,
             is_excluded: false,

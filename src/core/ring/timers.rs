@@ -35,6 +35,8 @@ pub(crate) enum Timer {
     Flushes,
     /// Expire evacuations, and repeat the requests for moves.
     Evacuations,
+    /// Ask the ring again how fast planned moves may be.
+    Pace,
     /// Give the drains a turn.
     Drains,
     /// Check whether the commands that an upgrade has interrupted can be resumed.

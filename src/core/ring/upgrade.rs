@@ -18,8 +18,8 @@ use crate::{Mono, UserHash, Wall, bans};
 use homing_wire::ring::{MemberId, RecordLine};
 use homing_wire::upgrade::Feature;
 use homing_wire::upgrade_state::{
-    self, GracefulAction, RawSection, RingKnowledge, SectionWriter, StoredBan, StoredLocator,
-    Transfer, WaitingCommand,
+    self, FlushPace, GracefulAction, RawSection, RingKnowledge, SectionWriter, StoredBan,
+    StoredLocator, Transfer, WaitingCommand,
 };
 
 /// A resumed move may wait at least this long, so that a lost question can be repeated.
@@ -45,6 +45,11 @@ impl Transfer for CommandsToTransfer {
             true => writer.write(&self.0),
             false => writer.write(&Vec::from_iter(self.0.iter().map(older_form))),
         }
+        let paces = Vec::from_iter(self.0.iter().filter_map(|command| command.pace));
+        // An older program would log the section that it skips.
+        if !paces.is_empty() {
+            writer.write(&paces);
+        }
     }
 
     fn restore(restored: &mut Vec<WaitingCommand>, section: RawSection<'_>) -> bool {
@@ -53,8 +58,17 @@ impl Transfer for CommandsToTransfer {
             action: command.action,
             until: Some(command.until),
             wait_left: Duration::ZERO,
+            pace: None,
         };
         section.read_with(|commands| *restored = commands)
+            || section.read_with(|paces: Vec<FlushPace>| {
+                for command in restored.iter_mut() {
+                    command.pace = paces
+                        .iter()
+                        .copied()
+                        .find(|pace| pace.ticket == command.ticket);
+                }
+            })
             || section.read_with(|older: Vec<_>| {
                 *restored = (FIRST_UNATTENDED_TICKET..)
                     .zip(older)
@@ -145,6 +159,7 @@ impl Ring {
             locators: _,
             // Their proxies repeat them each second.
             evacuations: _,
+            pace: _,
             // The driver has them from `Output::SaveVotes`, and passes them on.
             votes: _,
             // The new process begins these afresh when it joins the ring.
@@ -313,9 +328,10 @@ impl Ring {
                     ticket,
                     backends,
                     max_moves,
-                    // The old process does not say who has chosen the limit.
-                    has_own_limit: true,
+                    // Of other flushes the old process does not say who has chosen the limit.
+                    has_own_limit: command.pace.is_none_or(|pace| pace.has_own_limit),
                     until,
+                    rate: command.pace.map(|pace| pace.rate),
                 };
                 let begun = self.flushes.begin(
                     tier_command,

@@ -350,6 +350,7 @@ impl<'a> Payload<'a> {
             proxy: MemberId::new(self.address()?, self.u16()?),
             // Files of before end here.
             until: self.u64().unwrap_or(0),
+            is_paced: self.u8() == Some(1),
         })
     }
 

@@ -232,6 +232,7 @@ fn write_drain(drain: &Drain, out: &mut Vec<u8>) {
     address(drain.proxy.released_form().ip(), out);
     out.extend(drain.proxy.released_form().port().to_le_bytes());
     out.extend(drain.until.to_le_bytes());
+    out.extend(drain.is_paced.then_some(1));
 }
 
 fn address(ip: IpAddr, out: &mut Vec<u8>) {

@@ -31,6 +31,7 @@ fn drain(weight: Option<u32>) -> Drain {
         begun: 1_790_000_000,
         moved: 7,
         until: weight.map_or(0, |_| 1_790_000_600),
+        is_paced: weight.is_some(),
     }
 }
 

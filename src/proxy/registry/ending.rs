@@ -122,6 +122,16 @@ impl Registry {
                 Manner::Now => at_once.push(live),
                 Manner::Gracefully(_) => graceful.push(live),
                 Manner::Spared => spared += 1,
+                Manner::Disconnect => {
+                    if let SessionOwner::Thread { thread, client } = live.owner() {
+                        let kick = KickCommand {
+                            client,
+                            number: live.position.number,
+                            is_graceful: false,
+                        };
+                        self.command(thread, SessionCommand::Kick(kick));
+                    }
+                }
                 Manner::IfMisplaced => {
                     if let SessionOwner::Thread { thread, client } = live.owner() {
                         self.command(thread, SessionCommand::CheckPlace(Some(client)));

@@ -47,6 +47,19 @@ pub(crate) fn range(first: IpAddr, last: IpAddr, a: &str, b: &str) -> Result<Vec
         .collect())
 }
 
+/// The addresses of a range as `backends` takes it. `None`: the text is no range.
+///
+/// # Errors
+/// It is a range that is written wrongly: a sentence.
+pub fn address_range(text: &str) -> Option<Result<Vec<IpAddr>, String>> {
+    let whole = || match (miswritten(&[text]), ends_of_range(text)) {
+        (Some((_, what)), _) => Err(what),
+        (None, Some([(a, first), (b, last)])) => range(first, last, a, b),
+        (None, None) => Err("A range has two addresses, and no spaces".to_owned()),
+    };
+    is_part(text).then(whole)
+}
+
 /// The end that is meant where only its last byte is written.
 fn whole_end(first: &str, last: &str) -> Option<String> {
     let end: u8 = last.parse().ok()?;

@@ -163,6 +163,28 @@ impl<'a> ArgumentReader<'a> {
         self.rest.map(|_| self.number(name)).transpose()
     }
 
+    /// As [`Self::optional_number`], but it may be empty before a [`Rate`].
+    pub(super) fn number_before_rate<T: FromStr>(&mut self, name: &'static str) -> Read<Option<T>> {
+        let behind = self.rest.and_then(|rest| rest.strip_prefix(b"\t"));
+        if behind.is_some_and(|rest| rest.starts_with(Rate::PREFIX.as_bytes())) {
+            self.next();
+            return Ok(None);
+        }
+        self.optional_number(name)
+    }
+
+    /// Any other argument in its place is ignored.
+    pub(super) fn rate(&mut self) -> Read<Option<Rate>> {
+        let value = self.next().unwrap_or_default();
+        let digits = value.strip_prefix(Rate::PREFIX.as_bytes());
+        let rate = digits.map(|digits| {
+            number(digits)
+                .map(Rate)
+                .ok_or_else(|| self.bad("rate", digits))
+        });
+        rate.transpose()
+    }
+
     pub(super) fn port(&mut self) -> Read<Option<u16>> {
         Ok(self.optional_number("port")?.map(NonZeroU16::get))
     }
@@ -246,6 +268,14 @@ impl<'a> ArgumentReader<'a> {
     }
 }
 
+/// Users a second, written `rate=N`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rate(pub NonZeroU32);
+
+impl Rate {
+    const PREFIX: &str = "rate=";
+}
+
 /// An address, or `name:HOST`.
 fn backend(field: &[u8]) -> Option<BackendId> {
     let named = backend_name(field).map(|name| BackendId::of_name(&name));
@@ -300,6 +330,7 @@ arguments! {
     u16, u32, NonZeroU32, Network => |it, _, line| line.push(it.to_string().as_bytes());
     BackendId => |id, _, line| line.push(id.released_text().as_bytes());
     IpAddr => |ip, _, line| line.push(ip_text(*ip).as_bytes());
+    Rate => |rate, _, line| line.push(format!("{}{}", Rate::PREFIX, rate.0).as_bytes());
     TextArg => |text, _, line| line.push(text);
     bool => |is_set, name, line| is_set.then(|| TextArg::from(name)).write(name, line);
     Box<Command> => |command, _, line| line.line.extend([&b"\t"[..], &command.line()].concat());

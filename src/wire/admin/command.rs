@@ -8,7 +8,9 @@ use std::num::NonZeroU32;
 use memchr::memchr;
 use serde::{Deserialize, Serialize};
 
-use super::arguments::{Argument, ArgumentReader, ArgumentWriter, TextArg, User, Weight, Whose};
+use super::arguments::{
+    Argument, ArgumentReader, ArgumentWriter, Rate, TextArg, User, Weight, Whose,
+};
 use super::field::number;
 use super::{AdminError, Network};
 use crate::identity::BackendId;
@@ -103,7 +105,10 @@ commands! {
         #[serde(rename = "host")]
         backend: Option<BackendId> = host_or_all(),
         /// Maximum number of concurrent moves; `None`: `director_max_parallel_moves`.
-        max_parallel: Option<NonZeroU32> = optional_number("number of parallel moves"),
+        max_parallel: Option<NonZeroU32> = number_before_rate("number of parallel moves"),
+        /// Homing only, in a graceful command: the pace that its operator has set.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        rate: Option<Rate> = rate(),
     }
     /// Where a user is: a [`super::LookupRow`].
     "USER-LOOKUP" UserLookup {
@@ -154,6 +159,12 @@ commands! {
         backend: BackendId = host(),
         /// Users a second.
         rate: NonZeroU32 = number("number of users a second"),
+        /// The operator has set the pace, so the rate may exceed what the limit on parallel moves allows.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        paced: bool = flag("paced"),
+        /// The backend loses its weight, but its users stay until the command is repeated, for a minute at most.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        deferred: bool = flag("deferred"),
     }
     /// Cancels a drain: the remaining users stay, and the backend gets its weight back.
     "HOMING-DRAIN-CANCEL" DrainCancel(backend: BackendId = host())
@@ -333,21 +344,31 @@ mod tests {
             any::<BackendId>().prop_map(Command::HostDown),
             any::<BackendId>().prop_map(Command::HostRemove),
             any::<Option<BackendId>>().prop_map(Command::HostFlush),
-            (any::<Option<BackendId>>(), max).prop_map(|(backend, max_parallel)| {
-                Command::HostResetUsers {
-                    backend,
-                    max_parallel,
+            (any::<Option<BackendId>>(), max.clone(), max).prop_map(
+                |(backend, max_parallel, rate)| {
+                    Command::HostResetUsers {
+                        backend,
+                        max_parallel,
+                        rate: rate.map(Rate),
+                    }
                 }
-            }),
+            ),
             (user(), bytes(), any::<bool>()).prop_map(|(user, tag, why)| Command::UserLookup {
                 user,
                 tag,
                 why
             }),
-            (any::<BackendId>(), 1..=u32::MAX).prop_map(|(ip, rate)| {
-                let rate = NonZeroU32::new(rate).expect("from 1 on");
-                Command::DrainBegin { backend: ip, rate }
-            }),
+            (any::<(BackendId, bool, bool)>(), 1..=u32::MAX).prop_map(
+                |((backend, paced, deferred), rate)| {
+                    let rate = NonZeroU32::new(rate).expect("from 1 on");
+                    Command::DrainBegin {
+                        backend,
+                        rate,
+                        paced,
+                        deferred,
+                    }
+                }
+            ),
             any::<BackendId>().prop_map(Command::DrainCancel),
             Just(Command::DrainList),
             Just(Command::Logins),

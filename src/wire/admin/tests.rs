@@ -61,6 +61,7 @@ fn every_command() {
     let reset = |backend, max| Command::HostResetUsers {
         backend,
         max_parallel: NonZeroU32::new(max),
+        rate: None,
     };
     let look = |user, tag: &'static str| Command::UserLookup {
         user,
@@ -75,6 +76,8 @@ fn every_command() {
     let drain = |rate| Command::DrainBegin {
         backend: v4,
         rate: NonZeroU32::new(rate).unwrap(),
+        paced: false,
+        deferred: false,
     };
     let add = |port| Command::DirectorAdd {
         ip: v4.released_form(),

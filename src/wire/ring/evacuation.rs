@@ -19,6 +19,8 @@ pub struct EvacuationLine {
     pub backend: BackendId,
     /// The rest of `MOVE-FIRST`. `None`: the line is `EVACUATE`, and says that its origin flushes the backend.
     pub request: Option<MoveRequest>,
+    /// In `EVACUATE`: the number of the share of the backend's users whose clients are disconnected now.
+    pub share: Option<u32>,
 }
 
 /// A user whose login waits for the move.
@@ -39,12 +41,15 @@ impl EvacuationLine {
             hops: fields.u32("hops")?,
             backend: fields.backend("backend")?,
             request: None,
+            share: None,
         };
         if has_request {
             line.request = Some(MoveRequest {
                 mover: fields.proxy()?,
                 user: fields.hash()?,
             });
+        } else {
+            line.share = fields.u32_or("share", 0)?.checked_sub(1);
         }
         Ok(line)
     }
@@ -59,6 +64,8 @@ impl EvacuationLine {
         if let Some(request) = self.request {
             push_proxy(request.mover, out);
             push_field(request.user.get(), out);
+        } else if let Some(share) = self.share {
+            push_field(u64::from(share) + 1, out);
         }
     }
 }

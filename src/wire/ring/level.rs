@@ -62,6 +62,8 @@ impl RingLevel {
     pub const KEEPALIVE: Self = Self::V16;
     /// A joining proxy holds its DONE back, and says in VERSION how it joins.
     pub const HELD_DONE: Self = Self::V20;
+    /// PACE.
+    pub const PACE: Self = Self::V20;
 
     /// The highest known level that the number in a peer's VERSION includes.
     pub fn announced(number: u32) -> RingLevel {

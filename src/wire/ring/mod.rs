@@ -24,6 +24,7 @@ mod level;
 mod locate;
 mod login_news;
 mod may_move;
+mod pace;
 mod parse;
 mod query;
 mod quiet;
@@ -46,6 +47,7 @@ pub use level::RingLevel;
 pub use locate::{LocatePoll, LocateVotes};
 pub use login_news::{LoginLine, LoginNews, MAX_ACCOUNT, NewsKind, WrongPassword};
 pub use may_move::{MAX_MAY_MOVE, MayMove, Task};
+pub use pace::{PaceFlags, PaceQuestion};
 pub use parse::{Line, Received, parse};
 pub use query::{AnswerPart, Query, QueryId};
 pub use quiet::QuietTest;
@@ -269,6 +271,8 @@ pub enum Command<'a> {
     MayMove(MayMove),
     /// `EVACUATE`, `MOVE-FIRST`: a backend that is down is being flushed; one of its users waits.
     Evacuation(EvacuationLine),
+    /// `PACE`: how fast may drains and rebalances move users?
+    Pace(PaceQuestion),
     /// `RECORD`: a suspension, a failover or a ban is set or lifted.
     Record(RecordLine),
     /// `HOMES`: do all proxies have the same user map, and may these users begin at their tags?
@@ -345,6 +349,8 @@ pub struct Drain {
     pub moved: u64,
     /// Users leave when their sessions are quiet, and at this time in any case, seconds since 1970; 0: they do not wait.
     pub until: u64,
+    /// The operator has set the pace, so the rate may exceed what the limit on parallel moves allows.
+    pub is_paced: bool,
 }
 
 /// What follows an [`Origin`].

@@ -329,6 +329,7 @@ fn between_homing<'a>(word: &[u8], rest: Option<&'a [u8]>) -> Result<Command<'a>
             Fields::new("MOVE-FIRST", rest),
             true,
         )?),
+        b"PACE" => Command::Pace(super::PaceQuestion::read(Fields::new("PACE", rest))?),
         b"RECORD" => Command::Record(RecordLine::read(Fields::new("RECORD", rest))?),
         b"HOMES" => Command::Homes(HomesRound::read(Fields::new("HOMES", rest))?),
         b"HOME" => Command::Home(super::HomeLine::read(Fields::new("HOME", rest))?),
@@ -390,6 +391,7 @@ fn drain(fields: Fields<'_>) -> Result<Drain, RingError> {
         begun: fields.optional_time()?.unwrap_or(0),
         moved: fields.optional_time()?.unwrap_or(0),
         until: fields.optional_time()?.unwrap_or(0),
+        is_paced: fields.u32_or("paced", 0)? != 0,
     })
 }
 

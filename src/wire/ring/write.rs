@@ -63,6 +63,7 @@ impl Command<'_> {
             Command::Keepalive => RingLevel::KEEPALIVE,
             Command::AskFirst | Command::MayMove(_) => RingLevel::TASKS,
             Command::Evacuation(_) => RingLevel::EVACUATIONS,
+            Command::Pace(_) => RingLevel::PACE,
             Command::Record(_) | Command::Homes(_) => RingLevel::HOMES,
             Command::Login(_) => RingLevel::LOGINS,
             Command::Rules(_) => RingLevel::RULES,
@@ -193,6 +194,7 @@ impl Command<'_> {
             Command::AskFirst => word(b"ASK-FIRST", out),
             Command::MayMove(question) => question.push(out),
             Command::Evacuation(line) => line.push(out),
+            Command::Pace(question) => question.push(out),
             Command::Record(line) => line.push(out),
             Command::Homes(round) => round.push(out),
             Command::Home(line) => line.push(out),
@@ -341,8 +343,11 @@ fn push_drain(drain: &Drain, out: &mut Vec<u8>) {
     push_field(drain.weight.map_or(0, |it| u64::from(it) + 1), out);
     push_field(drain.begun, out);
     push_field(drain.moved, out);
-    if drain.until > 0 {
+    if drain.until > 0 || drain.is_paced {
         push_field(drain.until, out);
+    }
+    if drain.is_paced {
+        push_field(drain.is_paced, out);
     }
 }
 

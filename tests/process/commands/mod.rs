@@ -6,6 +6,7 @@ pub mod escapes;
 pub mod events;
 pub mod feedback;
 pub mod grouped;
+pub mod racks;
 pub mod read_tokens;
 pub mod status;
 pub mod trace;

@@ -1,8 +1,13 @@
 //! A backend with many users is down, and another proxy flushes it.
 
+use std::sync::mpsc;
+use std::thread;
+
 use crate::process::rig::lmtp_backend::{codes, connect, envelope, lmtp_ring, send};
 use crate::process::rig::stage::begin_order;
+use homing_kit::standalone::client::Client;
 use homing_kit::standalone::wait_until;
+use homing_kit::tier::Tier;
 
 /// The flush alone needs 20 s for its thousand users. The old backend works, and would take their mail until then.
 #[test]
@@ -38,4 +43,38 @@ fn a_delivery_has_its_user_moved_ahead_of_the_flush() {
         let copies = [0, 1].map(|backend| tier.backends[backend].saved(name).len());
         assert_eq!(copies, [0, 1], "{name}");
     }
+}
+
+/// The flush moves 100 users, and then no others for the length of this test.
+#[test]
+fn idle_clients_are_disconnected_before_the_flush_reaches_their_users() {
+    let tier = Tier::builder()
+        .proxies(2)
+        .imap_backends(2)
+        .set("director_user_kick_delay", "\"5 min\"")
+        .start();
+    let names = Vec::from_iter((0..300).map(|number| format!("user{number}")));
+    let is_hit = |name: &&String| tier.try_login(0, name).1.ends_with(" at 0");
+    let (hit, others): (Vec<_>, Vec<_>) = names.iter().partition(is_hit);
+    let mut others = Vec::from_iter(others.iter().map(|name| tier.log_in(0, name)));
+    let (sender, disconnected) = mpsc::channel();
+    for name in hit {
+        let (sender, address, name) = (sender.clone(), tier.imap(0), name.clone());
+        thread::spawn(move || {
+            let mut client = Client::log_in(address, &name);
+            sender
+                .send(false)
+                .and_then(|()| sender.send(client.is_cut_off()))
+        });
+        assert_eq!(disconnected.recv(), Ok(false));
+    }
+    drop(sender);
+    tier.answer(1, &["down", &tier.backend(0)]);
+    begin_order(&tier.proxies[1].site, &["flush", &tier.backend(0)]);
+    assert_eq!(Vec::from_iter(disconnected.iter().take(105)), [true; 105]);
+    assert!(
+        others
+            .iter_mut()
+            .all(|client| client.ask("b NOOP").starts_with("b OK"))
+    );
 }

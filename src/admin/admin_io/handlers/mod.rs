@@ -8,6 +8,7 @@
 //! | `failback` | a tag goes to its standby, or returns to its primaries |
 //! | `fence_command` | an operator overrules the fence command |
 //! | `home_records` | the homes that Homing has changed |
+//! | `move_rates` | how fast the tier can move users |
 //! | `process` | this process leaves or joins its tier; reloads and upgrades; its sandbox |
 //! | `queries` | those that all proxies answer |
 //! | `suspensions` | suspended users |
@@ -20,6 +21,7 @@ mod copies;
 mod failback;
 mod fence_command;
 mod home_records;
+mod move_rates;
 mod process;
 mod proxies;
 mod queries;

@@ -1,6 +1,6 @@
 //! Changes of backends, and their output.
 
-use crate::operator::connection::backends::{UNKNOWN, backend_ids, ids_of, name_to_add};
+use crate::operator::connection::backends::{Target, UNKNOWN, ids_of, name_to_add};
 use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output;
@@ -30,13 +30,13 @@ pub(crate) fn add(args: &AddArgs) -> Done {
     Changes::make(&mut client, &backends, change)?.print(&args.common)
 }
 
-/// Changes the known backends that `host` stands for.
-pub(crate) fn change(common: &AdminOptions, host: &str, change: BackendChange) -> Done {
+/// Changes the known backends that `target` stands for.
+pub(crate) fn change(common: &AdminOptions, target: &Target<'_>, change: BackendChange) -> Done {
     let mut client = connect(common)?;
     if matches!(change, BackendChange::Hold | BackendChange::Release) {
         client.must_be_homing("checks backends", "")?;
     }
-    let backends = backend_ids(host, || client.hosts())?;
+    let backends = target.ids(|| client.hosts())?;
     Changes::make(&mut client, &backends, change)?.print(common)
 }
 

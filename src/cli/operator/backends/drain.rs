@@ -1,6 +1,7 @@
 //! Drains: users leave a backend gradually. The proxy does it; the command line begins and watches it.
 
 use std::io::IsTerminal;
+use std::num::NonZeroU32;
 use std::thread;
 use std::time::Duration;
 
@@ -8,7 +9,8 @@ use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 
 use super::changes::Changes;
-use crate::operator::connection::backends::backend_ids;
+use super::pace::PlannedMoves;
+use crate::operator::connection::backends::Target;
 use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table, cell};
@@ -45,55 +47,124 @@ struct Shown<'a> {
 /// `homing drain`: begins, ends, shows or waits for drains.
 pub(crate) fn run(args: &DrainArgs) -> Done {
     let common = &args.common;
-    let targets = args
-        .host
-        .as_deref()
-        .map(|host| targets(common, host))
-        .transpose()?;
+    let target = args.host.as_ref().map(Target::from);
     if args.status {
+        let targets = target
+            .map(|target| backends_of(common, &target))
+            .transpose()?;
         let (drains, backends) = look(&mut connect_to_homing(common)?)?;
         show(common, targets.as_deref(), &drains, &backends, None)?;
         return Ok(Outcome::default());
     }
-    let targets = targets.unwrap_or_default();
+    let target = target.unwrap_or(Target::Range(Vec::new()));
     let graceful = args.graceful;
     match Pace::of(args.rate, graceful).or(args.by.map(Pace::Within)) {
-        Some(pace) => change(
-            common,
-            &targets,
-            BackendChange::Drain { pace, graceful },
-            args.wait,
-        ),
-        None if args.cancel => change(common, &targets, BackendChange::CancelDrain, false),
-        None if args.wait => wait(connect_to_homing(common)?, common, &targets),
+        Some(pace) => {
+            let order = DrainOrder {
+                pace,
+                graceful,
+                is_paced: true,
+                waits: args.wait,
+            };
+            begin(common, &target, &order)
+        }
+        None if args.cancel => cancel(common, &target),
+        None if args.wait => {
+            let targets = backends_of(common, &target)?;
+            wait(connect_to_homing(common)?, common, &targets)
+        }
         None => Err(Failure::usage(
             "say how fast: --rate N users a second, --by HH:MM or --gentle TIME; or --wait, --cancel or --status",
         )),
     }
 }
 
-/// The backends that `host` stands for. Only a name needs the proxy.
-pub(crate) fn targets(common: &AdminOptions, host: &str) -> Result<Vec<BackendId>, Failure> {
-    backend_ids(host, || connect(common)?.hosts())
+/// Only a name needs the proxy.
+fn backends_of(common: &AdminOptions, target: &Target<'_>) -> Result<Vec<BackendId>, Failure> {
+    target.ids(|| connect(common)?.hosts())
 }
 
-/// Begins or cancels drains. `waits`: until no user is left.
-pub(crate) fn change(
-    common: &AdminOptions,
-    targets: &[BackendId],
-    change: BackendChange,
-    waits: bool,
-) -> Done {
+/// The drains that an operator asks for.
+pub(crate) struct DrainOrder {
+    pub pace: Pace,
+    /// Waits until each user's sessions are idle, this many seconds at most.
+    pub graceful: Option<NonZeroU32>,
+    /// The operator has given the time or the rate.
+    pub is_paced: bool,
+    /// The command waits until no user is left.
+    pub waits: bool,
+}
+
+impl DrainOrder {
+    fn change(&self, paced: bool, deferred: bool) -> BackendChange {
+        BackendChange::Drain {
+            pace: self.pace,
+            graceful: self.graceful,
+            paced,
+            deferred,
+        }
+    }
+
+    /// What the drains of `targets` ask of the tier. `None`: they have no time to keep.
+    fn planned(&self, targets: &[BackendId], backends: &[Host]) -> Option<PlannedMoves> {
+        let users = targets.iter().filter_map(|&id| users_of(backends, id));
+        let graceful = self.graceful.map(|seconds| u64::from(seconds.get()));
+        let seconds = match self.pace {
+            Pace::Rate(rate) if self.is_paced => {
+                let by_rate = users.clone().max()?.div_ceil(rate.get().into());
+                graceful.map_or(by_rate, |seconds| seconds.min(by_rate))
+            }
+            Pace::Rate(_) => graceful?,
+            Pace::Within(seconds) => graceful.unwrap_or(seconds),
+        };
+        Some(PlannedMoves {
+            users: users.sum(),
+            seconds,
+            is_paced: self.is_paced,
+            max_parallel: None,
+        })
+    }
+}
+
+/// Begins drains, or changes their pace.
+pub(crate) fn begin(common: &AdminOptions, target: &Target<'_>, order: &DrainOrder) -> Done {
+    let mut targets = backends_of(common, target)?;
     let mut client = connect_to_homing(common)?;
-    let changes = Changes::make(&mut client, targets, change)?;
+    let paces = client.features()?.paces;
+    if !paces && matches!(target, Target::Range(_)) {
+        return Err(Failure::temporary(
+            "this proxy is older, and would move users within the range: upgrade it, or drain one backend at a time",
+        ));
+    }
+    if paces && let Some(planned) = order.planned(&targets, &client.hosts()?) {
+        planned.warn_if_late(&targets, &mut client)?;
+    }
+    let paced = order.is_paced && paces;
+    let mut rejected = Outcome::default();
+    // All lose their weight before the first user leaves, so that nobody moves from one to another.
+    if matches!(target, Target::Range(_)) {
+        let prepared = Changes::make(&mut client, &targets, order.change(paced, true))?;
+        (targets, rejected) = (prepared.changed, prepared.outcome);
+    }
+    let mut changes = Changes::make(&mut client, &targets, order.change(paced, false))?;
+    if rejected.status() != 0 {
+        changes.outcome = rejected;
+    }
     match changes.outcome.status() {
-        _ if !waits => changes.print(common),
+        _ if !order.waits => changes.print(common),
         0 => {
             changes.remark(common.verbose);
-            wait(client, common, targets)
+            wait(client, common, &targets)
         }
         _ => Ok(changes.outcome),
     }
+}
+
+/// Ends drains, and gives the backends their weights back.
+pub(crate) fn cancel(common: &AdminOptions, target: &Target<'_>) -> Done {
+    let targets = backends_of(common, target)?;
+    let mut client = connect_to_homing(common)?;
+    Changes::make(&mut client, &targets, BackendChange::CancelDrain)?.print(common)
 }
 
 fn connect_to_homing(common: &AdminOptions) -> Result<Client, Failure> {

@@ -1,7 +1,11 @@
 //! `flush`, `backend rebalance` and `backend disable`: users move to where they belong.
 
+use std::num::NonZeroU32;
+
 use super::changes::{Changes, judge};
-use crate::operator::connection::backends::backend_ids;
+use super::pace::PlannedMoves;
+use super::plan_command;
+use crate::operator::connection::backends::{Target, backend_ids};
 use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table, cell};
@@ -11,32 +15,70 @@ use crate::operator::{Done, connect};
 use homing_api::Response;
 use homing_api::operator::backends::BackendChange;
 use homing_api::operator::disable::DisableBackends;
+use homing_api::operator::drain::Pace;
 use homing_api::operator::flush::{Flush, FlushOptions, FlushUsers, Flushed};
 use homing_wire::identity::BackendId;
 
-/// Moves the users of `host`, or of all backends, to where they belong.
-pub(crate) fn run(common: &AdminOptions, host: Option<&str>, options: &FlushOptions) -> Done {
+/// Moves the users of `host`, or of all backends, to where they belong. `is_paced`: the moves are spread over the time
+/// of a graceful flush, as those of a drain are.
+pub(crate) fn run(
+    common: &AdminOptions,
+    host: Option<&str>,
+    options: &FlushOptions,
+    is_paced: bool,
+) -> Done {
     let mut client = connect(common)?;
     let backends = host
         .map(|host| backend_ids(host, || client.hosts()))
         .transpose()?;
+    let rate = plan_rate(&mut client, backends.as_deref(), options, is_paced)?;
     let mut flushes = Vec::new();
     for backend in backends.map_or(vec![None], |ids| ids.into_iter().map(Some).collect()) {
         let request = FlushUsers {
             backend,
             options: options.clone(),
             counts: true,
+            rate,
         };
         flushes.push((backend, client.run(&request)?));
     }
     print(common, &mut client, flushes)
 }
 
-/// Takes `host` out of service, and moves its users. Only the moves are printed, so that `--json` gives one document.
-pub(crate) fn disable(common: &AdminOptions, host: &str) -> Done {
+/// Warns if a graceful flush cannot keep its time. Returns the users a second of a paced one.
+fn plan_rate(
+    client: &mut Client,
+    backends: Option<&[BackendId]>,
+    options: &FlushOptions,
+    is_paced: bool,
+) -> Result<Option<NonZeroU32>, Failure> {
+    let Some(within) = options.graceful else {
+        return Ok(None);
+    };
+    if !client.features()?.paces {
+        return Ok(None);
+    }
+    // The flush itself reports an unknown backend.
+    let mut moves = plan_command::moves(client, None, None)?;
+    moves.retain(|flow| {
+        backends.is_none_or(|ids| flow.from.is_some_and(|from| ids.contains(&from)))
+    });
+    let planned = PlannedMoves {
+        users: moves.iter().map(|flow| flow.users).sum(),
+        seconds: within.get().into(),
+        is_paced,
+        max_parallel: options.max_parallel,
+    };
+    planned.warn_if_late(backends.unwrap_or_default(), client)?;
+    let pace = Pace::of(None, Some(within)).filter(|_| is_paced);
+    Ok(pace.map(|pace| pace.rate_for(planned.users)))
+}
+
+/// Takes `target` out of service, and moves its users. Only the moves are printed, so that `--json` gives one document.
+pub(crate) fn disable(common: &AdminOptions, target: &Target<'_>) -> Done {
     let mut client = connect(common)?;
     let request = DisableBackends {
-        backends: backend_ids(host, || client.hosts())?,
+        backends: target.ids(|| client.hosts())?,
         verbose: common.reports_changes(),
     };
     match client.run(&request)? {

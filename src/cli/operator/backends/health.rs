@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::changes::change;
+use crate::operator::connection::backends::Target;
 use crate::operator::connection::backends::backend_ids;
 use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
@@ -21,10 +22,14 @@ use homing_wire::audit::LoggedCommand;
 /// Shows health, or says who decides about a backend.
 pub(crate) fn run(args: &HealthArgs) -> Done {
     match &args.command {
-        Some(HealthCommand::Hold(args)) => change(&args.common, &args.host, BackendChange::Hold),
-        Some(HealthCommand::Release(args)) => {
-            change(&args.common, &args.host, BackendChange::Release)
+        Some(HealthCommand::Hold(args)) => {
+            change(&args.common, &Target::from(&args.host), BackendChange::Hold)
         }
+        Some(HealthCommand::Release(args)) => change(
+            &args.common,
+            &Target::from(&args.host),
+            BackendChange::Release,
+        ),
         Some(HealthCommand::Overrule(args)) => overrule(args),
         None => {
             let mut client = connect_to_homing(&args.common)?;

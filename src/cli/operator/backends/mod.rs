@@ -7,6 +7,8 @@
 //! | `flush` | users move to where they belong |
 //! | `up` | a backend comes back |
 //! | `drain` | a backend is emptied gradually |
+//! | `pace` | the warning for a time that cannot be kept |
+//! | `range` | the backends of a rack |
 //! | `health` | what checks of backends say |
 //! | `logins` | whether everybody can log in |
 //! | `restore` | `dump` and `restore` |
@@ -17,7 +19,9 @@ pub(super) mod drain;
 pub(super) mod flush;
 pub(super) mod health;
 pub(super) mod logins;
+mod pace;
 pub(super) mod plan_command;
+pub(super) mod range;
 pub(super) mod restore;
 pub(super) mod status;
 pub(super) mod up;

@@ -1,6 +1,6 @@
 //! The command `plan`: what a change of backends would move.
 
-use crate::operator::connection::backends::{backend_ids, ids_of, name_to_add};
+use crate::operator::connection::backends::{Target, ids_of, name_to_add};
 use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table, lossy};
@@ -18,10 +18,14 @@ use homing_wire::name_text::Named;
 pub(crate) fn run(command: &PlanCommand) -> Done {
     match command {
         PlanCommand::Add(args) => show_add(args),
-        PlanCommand::Update(args) => show(&args.common, &args.host, &Change::Update(args.weight)),
-        PlanCommand::Up(args) => show(&args.common, &args.host, &Change::Up),
-        PlanCommand::Down(args) => show(&args.common, &args.host, &Change::Down),
-        PlanCommand::Remove(args) => show(&args.common, &args.host, &Change::Remove),
+        PlanCommand::Update(args) => show(
+            &args.common,
+            &Target::from(&args.host),
+            &Change::Update(args.weight),
+        ),
+        PlanCommand::Up(args) => show(&args.common, &Target::from(&args.host), &Change::Up),
+        PlanCommand::Down(args) => show(&args.common, &Target::from(&args.host), &Change::Down),
+        PlanCommand::Remove(args) => show(&args.common, &Target::from(&args.host), &Change::Remove),
     }
 }
 
@@ -32,19 +36,21 @@ pub(crate) fn show_add(args: &AddArgs) -> Done {
         tag: tag.map(str::to_owned),
         weight: args.weight,
     };
-    show(&args.common, &args.host, &change)
+    show(&args.common, &Target::from(&args.host), &change)
 }
 
-/// Says what a change of `host` would move, at once and later.
-pub(crate) fn show(common: &AdminOptions, host: &str, change: &Change) -> Done {
+/// Says what a change of `target` would move, at once and later.
+pub(crate) fn show(common: &AdminOptions, target: &Target<'_>, change: &Change) -> Done {
     if let Some(weight) = change.weight().filter(|weight| *weight > MAX_WEIGHT) {
         let what = format!("weight {weight} is too large: proxies accept at most {MAX_WEIGHT}");
         return Err(Failure::temporary(what));
     }
     let mut client = connect(common)?;
-    let backends = match change {
-        Change::Add { .. } => ids_of(host, name_to_add(host, &mut client)?.as_ref())?,
-        _ => backend_ids(host, || client.hosts())?,
+    let backends = match (change, target) {
+        (Change::Add { .. }, Target::Host(host)) => {
+            ids_of(host, name_to_add(host, &mut client)?.as_ref())?
+        }
+        _ => target.ids(|| client.hosts())?,
     };
     let document = ask(&mut client, backends, change.clone())?;
     if common.json {
@@ -75,25 +81,17 @@ fn ask(
     })
 }
 
-/// Says which users would leave `host` after `change`, or all backends, if they were moved at once.
+/// Says which users would leave `target` after `change`, or all backends, if they were moved at once.
 pub(crate) fn show_moves(
     common: &AdminOptions,
-    host: Option<&str>,
+    target: Option<&Target<'_>>,
     change: Option<Change>,
 ) -> Done {
     let mut client = connect(common)?;
-    let ids = host.map_or(Ok(Vec::new()), |host| backend_ids(host, || client.hosts()))?;
-    let plan = match change {
-        Some(change) => ask(&mut client, ids.clone(), change)?.plan,
-        None => ask(&mut client, Vec::new(), Change::Up)?.plan,
-    };
-    let is_listed = |id: &BackendId| plan.loads.iter().any(|load| load.id == *id);
-    if let Some(&unknown) = ids.iter().find(|id| !is_listed(id)) {
-        return Err(Failure::not_found(PlanError::UnknownBackend(unknown)));
-    }
-    let mut moves = plan.flush;
-    moves.retain(|flow| host.is_none() || flow.from.is_some_and(|from| ids.contains(&from)));
-    moves.extend(plan.failover);
+    let ids = target
+        .map(|target| target.ids(|| client.hosts()))
+        .transpose()?;
+    let moves = moves(&mut client, ids.as_deref(), change)?;
     let users: u64 = moves.iter().map(|flow| flow.users).sum();
     match common.json {
         true => output::json(&serde_json::json!({ "users": users, "moves": Named(moves) })),
@@ -104,6 +102,27 @@ pub(crate) fn show_moves(
         )),
     }?;
     Ok(Outcome::default())
+}
+
+/// The users who would leave `backends`, or any, after `change`.
+pub(super) fn moves(
+    client: &mut Client,
+    backends: Option<&[BackendId]>,
+    change: Option<Change>,
+) -> Result<Vec<Flow>, Failure> {
+    let ids = backends.unwrap_or_default();
+    let plan = match change {
+        Some(change) => ask(client, ids.to_vec(), change)?.plan,
+        None => ask(client, Vec::new(), Change::Up)?.plan,
+    };
+    let is_listed = |id: &BackendId| plan.loads.iter().any(|load| load.id == *id);
+    if let Some(&unknown) = ids.iter().find(|id| !is_listed(id)) {
+        return Err(Failure::not_found(PlanError::UnknownBackend(unknown)));
+    }
+    let mut moves = plan.flush;
+    moves.retain(|flow| backends.is_none() || flow.from.is_some_and(|from| ids.contains(&from)));
+    moves.extend(plan.failover);
+    Ok(moves)
 }
 
 /// A plan for people.

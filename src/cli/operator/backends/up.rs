@@ -1,7 +1,7 @@
 //! A backend comes back.
 
 use super::changes::Changes;
-use crate::operator::connection::backends::backend_ids;
+use crate::operator::connection::backends::Target;
 use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::failure::Failure;
@@ -22,14 +22,14 @@ pub(crate) enum Afterwards {
 }
 
 /// Puts backends into service, and says what still keeps users away or health out.
-pub(crate) fn up(common: &AdminOptions, host: &str, afterwards: Afterwards) -> Done {
+pub(crate) fn up(common: &AdminOptions, target: &Target<'_>, afterwards: Afterwards) -> Done {
     let mut client = connect(common)?;
     if matches!(afterwards, Afterwards::Release) {
         client.must_be_homing("checks backends", ": leave --release out")?;
     }
     let is_homing = client.features()?.is_homing;
     let release = is_homing && !matches!(afterwards, Afterwards::Hold);
-    let backends = backend_ids(host, || client.hosts())?;
+    let backends = target.ids(|| client.hosts())?;
     let changes = Changes::make(&mut client, &backends, BackendChange::Up { release })?;
     if is_homing {
         let lines = remarks(&mut client, &changes.changed, release)?;

@@ -1,5 +1,7 @@
 //! Which backends an operator means by the argument of a command.
 
+use std::net::IpAddr;
+
 use super::client::Client;
 use super::place::addresses;
 use crate::operator::failure::Failure;
@@ -11,6 +13,41 @@ use homing_wire::name_text::prefixed_name;
 
 /// What it means that a proxy does not know a backend.
 pub(crate) const UNKNOWN: &str = "doesn't exist: `homing status` shows the backends";
+
+/// What a command is about.
+pub(crate) enum Target<'a> {
+    /// An argument for [`backend_ids`].
+    Host(&'a str),
+    /// The backends in a range of addresses.
+    Range(Vec<BackendId>),
+}
+
+impl Target<'_> {
+    /// `hosts` is asked only for a name.
+    pub(crate) fn ids(
+        &self,
+        hosts: impl FnOnce() -> Result<Vec<Host>, Failure>,
+    ) -> Result<Vec<BackendId>, Failure> {
+        match self {
+            Target::Host(host) => backend_ids(host, hosts),
+            Target::Range(backends) => Ok(backends.clone()),
+        }
+    }
+}
+
+impl<'a> From<&'a String> for Target<'a> {
+    fn from(host: &'a String) -> Target<'a> {
+        Target::Host(host)
+    }
+}
+
+/// The addresses of `host`, if it is a range.
+pub(crate) fn range_of(host: &str) -> Result<Option<Vec<IpAddr>>, Failure> {
+    let invalid = |why| Failure::usage(format!("invalid range '{host}': {why}"));
+    homing_settings::address_range(host)
+        .transpose()
+        .map_err(invalid)
+}
 
 /// The named backend, or else one backend for each address of `host`. `hosts` is not asked for an address.
 ///
@@ -62,6 +99,11 @@ pub(crate) fn name_to_add(host: &str, client: &mut Client) -> Result<Option<DnsN
 /// The name in `name:HOST`. `None`: the text lacks the prefix.
 fn explicit_name(host: &str) -> Result<Option<DnsName>, Failure> {
     let invalid = |why: &str| Failure::usage(format!("invalid host '{host}': {why}"));
+    if homing_settings::address_range(host).is_some() {
+        return Err(invalid(
+            "only `homing backend drain`, `disable`, `enable` and `weight` take a range",
+        ));
+    }
     if host.starts_with("srv:") {
         return Err(invalid(
             "srv: is for the setting backends. Name one backend",

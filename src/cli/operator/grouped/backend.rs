@@ -6,10 +6,13 @@ use clap::{Args, Subcommand};
 
 use super::pace::PaceArgs;
 use crate::operator::Done;
+use crate::operator::backends::drain::DrainOrder;
 use crate::operator::backends::up::{self, Afterwards};
-use crate::operator::backends::{changes, drain, flush, health, plan_command};
+use crate::operator::backends::{changes, drain, flush, health, plan_command, range};
+use crate::operator::connection::backends::Target;
 use crate::operator::connection::source::AdminOptions;
-use crate::operator::options::args::{AddArgs, BackendArgs, HealthArgs, UpdateArgs};
+use crate::operator::failure::Failure;
+use crate::operator::options::args::{AddArgs, BackendArgs, HealthArgs, MAX_SAID};
 use crate::operator::options::values;
 use crate::operator::tier::backend_details;
 use crate::operator::tier::backends::{self, BackendListArgs};
@@ -29,7 +32,7 @@ pub(crate) enum BackendCommand {
     /// Remove a backend, and forget its users at once. Drain it first.
     Remove(Planned<BackendArgs>),
     /// Change a backend's share of new users. With 0 it gets none.
-    Weight(Planned<UpdateArgs>),
+    Weight(WeightArgs),
     /// Move all users away from a backend, gracefully and gradually.
     Drain(BackendDrainArgs),
     /// Take a backend out of service, and move its users at once.
@@ -52,13 +55,52 @@ pub(crate) struct Planned<A: Args> {
     dry_run: bool,
 }
 
+/// One backend, or those of a rack.
+#[derive(Args, Debug)]
+pub(crate) struct RangeArgs {
+    #[command(flatten)]
+    common: AdminOptions,
+    /// Address, name:HOST, a host name, or a range of addresses such as 10.2.0.1-10.2.0.20.
+    host: String,
+}
+
+/// The same, for a command that may take backends out of service.
+#[derive(Args, Debug)]
+pub(crate) struct LeavingArgs {
+    #[command(flatten)]
+    range: RangeArgs,
+    /// Take a range out of service even if that leaves less than health_floor of its tag.
+    #[arg(long)]
+    force: bool,
+}
+
+impl LeavingArgs {
+    /// `takes_out`: the command does take them out of service.
+    fn target(&self, takes_out: bool) -> Result<(&AdminOptions, Target<'_>), Failure> {
+        let RangeArgs { common, host } = &self.range;
+        Ok((
+            common,
+            range::target(common, host, takes_out && !self.force)?,
+        ))
+    }
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct WeightArgs {
+    #[command(flatten)]
+    planned: Planned<LeavingArgs>,
+    /// The new weight.
+    #[arg(value_name = "WEIGHT", value_parser = clap::value_parser!(u32).range(0..=MAX_SAID))]
+    weight: u32,
+}
+
 #[derive(Args, Debug)]
 pub(crate) struct BackendDrainArgs {
     #[command(flatten)]
-    target: BackendArgs,
+    target: LeavingArgs,
     #[command(flatten)]
     pace: PaceArgs,
-    /// Users to move per second [default: enough to move all in half of --within].
+    /// Users to move per second from each backend [default: enough to move all in half of --within].
     #[arg(long, value_name = "N", value_parser = values::rate)]
     rate: Option<NonZeroU32>,
     /// Wait until no user is left. The drain goes on if this is interrupted.
@@ -72,7 +114,7 @@ pub(crate) struct BackendDrainArgs {
 #[derive(Args, Debug)]
 pub(crate) struct DisableArgs {
     #[command(flatten)]
-    planned: Planned<BackendArgs>,
+    planned: Planned<LeavingArgs>,
     /// Only send it no new users. Its users stay until they are moved or expire.
     #[arg(long)]
     keep_users: bool,
@@ -81,7 +123,7 @@ pub(crate) struct DisableArgs {
 #[derive(Args, Debug)]
 pub(crate) struct EnableArgs {
     #[command(flatten)]
-    planned: Planned<BackendArgs>,
+    planned: Planned<RangeArgs>,
     /// Keep it in service whatever its health checks say, until `backend health release`.
     #[arg(long)]
     hold: bool,
@@ -108,66 +150,90 @@ impl BackendCommand {
             BackendCommand::Add(add) if add.dry_run => plan_command::show_add(&add.args),
             BackendCommand::Add(add) => changes::add(&add.args),
             BackendCommand::Remove(Planned { args, dry_run }) => match dry_run {
-                true => plan_command::show(&args.common, &args.host, &Change::Remove),
-                false => changes::change(&args.common, &args.host, BackendChange::Remove),
-            },
-            BackendCommand::Weight(Planned { args, dry_run }) => match dry_run {
-                true => plan_command::show(&args.common, &args.host, &Change::Update(args.weight)),
-                false => {
-                    changes::change(&args.common, &args.host, BackendChange::Weight(args.weight))
+                true => {
+                    plan_command::show(&args.common, &Target::from(&args.host), &Change::Remove)
                 }
+                false => changes::change(
+                    &args.common,
+                    &Target::from(&args.host),
+                    BackendChange::Remove,
+                ),
             },
-            BackendCommand::Drain(args) => begin_drain(args),
-            BackendCommand::Disable(args) => disable(args),
-            BackendCommand::Enable(args) => enable(args),
+            BackendCommand::Weight(args) => set_weight(&args),
+            BackendCommand::Drain(args) => begin_drain(&args),
+            BackendCommand::Disable(args) => disable(&args),
+            BackendCommand::Enable(args) => enable(&args),
             BackendCommand::Rebalance(args) => rebalance(args),
             BackendCommand::Health(args) => health::run(&args),
         }
     }
 }
 
-fn begin_drain(args: BackendDrainArgs) -> Done {
-    let BackendArgs { common, host } = args.target;
+fn set_weight(args: &WeightArgs) -> Done {
+    let WeightArgs { planned, weight } = args;
+    let (common, target) = planned.args.target(*weight == 0 && !planned.dry_run)?;
+    if planned.dry_run {
+        return plan_command::show(common, &target, &Change::Update(*weight));
+    }
+    changes::change(common, &target, BackendChange::Weight(*weight))
+}
+
+fn begin_drain(args: &BackendDrainArgs) -> Done {
+    let (common, target) = args.target.target(!args.cancel && !args.pace.dry_run)?;
     if args.pace.dry_run {
-        return plan_command::show_moves(&common, Some(&host), Some(Change::Update(0)));
+        return plan_command::show_moves(common, Some(&target), Some(Change::Update(0)));
+    }
+    if args.cancel {
+        return drain::cancel(common, &target);
     }
     let graceful = args.pace.within();
-    let pace = Pace::of(args.rate, graceful).unwrap_or(Pace::Rate(NonZeroU32::MAX));
-    let change = match args.cancel {
-        true => BackendChange::CancelDrain,
-        false => BackendChange::Drain { pace, graceful },
+    let order = DrainOrder {
+        pace: Pace::of(args.rate, graceful).unwrap_or(Pace::Rate(NonZeroU32::MAX)),
+        graceful,
+        is_paced: args.rate.is_some() || args.pace.has_within(),
+        waits: args.wait,
     };
-    drain::change(&common, &drain::targets(&common, &host)?, change, args.wait)
+    drain::begin(common, &target, &order)
 }
 
-fn disable(args: DisableArgs) -> Done {
-    let BackendArgs { common, host } = args.planned.args;
+fn disable(args: &DisableArgs) -> Done {
+    let (common, target) = args.planned.args.target(!args.planned.dry_run)?;
     match (args.planned.dry_run, args.keep_users) {
-        (true, true) => plan_command::show(&common, &host, &Change::Down),
-        (true, false) => plan_command::show_moves(&common, Some(&host), Some(Change::Down)),
-        (false, true) => changes::change(&common, &host, BackendChange::Down),
-        (false, false) => flush::disable(&common, &host),
+        (true, true) => plan_command::show(common, &target, &Change::Down),
+        (true, false) => plan_command::show_moves(common, Some(&target), Some(Change::Down)),
+        (false, true) => changes::change(common, &target, BackendChange::Down),
+        (false, false) => flush::disable(common, &target),
     }
 }
 
-fn enable(args: EnableArgs) -> Done {
-    let BackendArgs { common, host } = args.planned.args;
+fn enable(args: &EnableArgs) -> Done {
+    let RangeArgs { common, host } = &args.planned.args;
+    let target = range::target(common, host, false)?;
     match (args.planned.dry_run, args.hold) {
-        (true, _) => plan_command::show(&common, &host, &Change::Up),
-        (false, true) => up::up(&common, &host, Afterwards::Hold),
-        (false, false) => up::up(&common, &host, Afterwards::ReleaseIfChecked),
+        (true, _) => plan_command::show(common, &target, &Change::Up),
+        (false, true) => up::up(common, &target, Afterwards::Hold),
+        (false, false) => up::up(common, &target, Afterwards::ReleaseIfChecked),
     }
 }
 
 fn rebalance(args: RebalanceArgs) -> Done {
     let host = args.host.filter(|host| host != "all");
     if args.pace.dry_run {
-        return plan_command::show_moves(&args.common, host.as_deref(), None);
+        return plan_command::show_moves(
+            &args.common,
+            host.as_ref().map(Target::from).as_ref(),
+            None,
+        );
     }
     let options = FlushOptions {
         force: false,
         max_parallel: args.max_parallel,
         graceful: args.pace.within(),
     };
-    flush::run(&args.common, host.as_deref(), &options)
+    flush::run(
+        &args.common,
+        host.as_deref(),
+        &options,
+        args.pace.has_within(),
+    )
 }

@@ -24,6 +24,11 @@ pub(crate) struct PaceArgs {
 }
 
 impl PaceArgs {
+    /// Whether the operator has given the time.
+    pub(super) fn has_within(&self) -> bool {
+        self.within.is_some()
+    }
+
     /// The seconds after which the last sessions end. `None`: all end at once.
     pub(super) fn within(&self) -> Option<NonZeroU32> {
         (!self.now).then(|| self.within.unwrap_or(DEFAULT_WITHIN))

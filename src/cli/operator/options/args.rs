@@ -15,7 +15,7 @@ use homing_wire::identity::BackendId;
 
 /// Largest weight that can be said; the next number means "not given" in the protocol
 /// (docs/protocol/admin.md, commands). The proxy has its own limit, 1000.
-const MAX_SAID: i64 = 0xffff_fffe;
+pub(crate) const MAX_SAID: i64 = 0xffff_fffe;
 
 /// The commands from before they were grouped. The first page of help lists only `ban`.
 #[derive(Subcommand, Debug)]

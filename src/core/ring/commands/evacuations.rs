@@ -3,13 +3,18 @@
 //! The proxy of such a flush repeats EVACUATE. Logins of the backend's users then wait everywhere, and their proxies
 //! send MOVE-FIRST. Only the flush begins a move. So its limit holds for the whole tier, no two moves of a user cross,
 //! and a line that is late or lost costs only time.
+//!
+//! An idle client of a frozen backend notices nothing, and does not log in. So each EVACUATE has all proxies disconnect
+//! a share of the backend's clients.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::ring::driver::{Output, Table};
+use crate::backends::Backend;
+use crate::registry::EndSessions;
+use crate::ring::driver::{LocalProxy, Output, Table};
 use crate::ring::mesh::Mesh;
-use crate::ring::tier::TierState;
+use crate::ring::tier::{TierState, takes_users};
 use crate::ring::timers::Timer;
 use crate::{Mono, UserHash, UserKey};
 use homing_wire::identity::BackendId;
@@ -43,9 +48,19 @@ pub(crate) struct Evacuations {
 }
 
 impl Evacuations {
-    /// Tells all proxies that this one flushes `backend`.
-    pub(super) fn announce(&mut self, backend: BackendId, tier: &mut TierState) {
-        self.follow(own_line(backend, None, &tier.mesh), tier);
+    /// Tells all proxies that this one flushes `backend`, and which `share` of its clients they are to disconnect.
+    pub(super) fn announce<T: Table>(
+        &mut self,
+        backend: BackendId,
+        share: Option<u32>,
+        tier: &mut TierState,
+        table: &mut T,
+    ) {
+        let line = EvacuationLine {
+            share,
+            ..own_line(backend, None, &tier.mesh)
+        };
+        self.follow(line, tier, table);
     }
 
     /// A login waits here for the move of its user. Returns the user if this proxy is the one to move it.
@@ -63,23 +78,38 @@ impl Evacuations {
         if !self.requested.insert(key) {
             return None;
         }
-        self.follow(own_line(backend, Some(request), &tier.mesh), tier)
+        self.follow(own_line(backend, Some(request), &tier.mesh), tier, table)
     }
 
     /// Handles a received EVACUATE or MOVE-FIRST line. Returns a user whom this proxy is asked to move.
-    pub fn received(&mut self, line: EvacuationLine, tier: &mut TierState) -> Option<WaitingUser> {
+    pub fn received<T: Table>(
+        &mut self,
+        line: EvacuationLine,
+        tier: &mut TierState,
+        table: &mut T,
+    ) -> Option<WaitingUser> {
         let mesh = &tier.mesh;
         if mesh.is_home(line.origin, line.turns) || !mesh.may_go_on(line.hops, line.turns) {
             return None;
         }
-        self.follow(line, tier)
+        self.follow(line, tier, table)
     }
 
-    fn follow(&mut self, mut line: EvacuationLine, tier: &mut TierState) -> Option<WaitingUser> {
+    fn follow<T: Table>(
+        &mut self,
+        mut line: EvacuationLine,
+        tier: &mut TierState,
+        table: &mut T,
+    ) -> Option<WaitingUser> {
         let backend = line.backend;
         let tag = tier.backends().find(backend)?.tag;
         match line.request {
-            None => self.renew(backend, line.origin, tier),
+            None => {
+                self.renew(backend, line.origin, tier);
+                if let Some(share) = line.share {
+                    disconnect_clients(backend, share, tier, table);
+                }
+            }
             Some(request) if request.mover == tier.mesh.me() => {
                 let hash = UserHash(request.user.get());
                 let key = UserKey { tag, hash };
@@ -135,6 +165,28 @@ impl Evacuations {
     }
 }
 
+/// Disconnects a share of a backend's clients, if their next logins wait for a move.
+fn disconnect_clients<T: Table>(
+    backend: BackendId,
+    share: u32,
+    tier: &mut TierState,
+    table: &mut T,
+) {
+    // Logins must see the evacuation before a client comes back.
+    tier.refresh(table);
+    let Some(known) = tier.backends().find(backend).filter(|known| known.down) else {
+        return;
+    };
+    let is_substitute = |other: &Backend| {
+        other.tag == known.tag && takes_users(other) && tier.must_serve(other).is_ok()
+    };
+    if tier.backends().iter().any(is_substitute) {
+        table
+            .proxy()
+            .end_sessions(EndSessions::Evacuated { backend, share });
+    }
+}
+
 fn own_line(backend: BackendId, request: Option<MoveRequest>, mesh: &Mesh) -> EvacuationLine {
     EvacuationLine {
         origin: mesh.me(),
@@ -142,5 +194,6 @@ fn own_line(backend: BackendId, request: Option<MoveRequest>, mesh: &Mesh) -> Ev
         hops: 0,
         backend,
         request,
+        share: None,
     }
 }

@@ -38,6 +38,7 @@ impl GracefulCommand {
             action,
             until: Some(self.grace.until().0),
             wait_left: Duration::ZERO,
+            pace: None,
         })
     }
 }

@@ -16,6 +16,8 @@ use homing_wire::upgrade_state::{GracefulAction, WaitingCommand};
 const PAUSE: Duration = Duration::from_millis(100);
 /// A command whose time is over waits this long for the ring and for the sessions of the old process.
 const PATIENCE: Duration = Duration::from_secs(10);
+/// The drains and rebalances of other proxies wait this long for an upgrade.
+const LONGEST_PAUSE: Duration = Duration::from_mins(1);
 
 /// Where an upgrade stands, and the commands that it has interrupted.
 #[derive(Debug, Default)]
@@ -30,6 +32,11 @@ impl InterruptedCommands {
     /// Whether this process is about to hand over, or has taken over and not yet joined the ring.
     pub fn is_upgrading(&self) -> bool {
         self.is_upgrading
+    }
+
+    /// Whether the other proxies must begin no planned move, so that the upgrade finds a moment without any.
+    pub fn pauses_other_proxies(&self, now: Mono) -> bool {
+        self.is_upgrading && now < self.since + LONGEST_PAUSE
     }
 
     pub fn set_upgrading(&mut self, is_upgrading: bool, now: Mono) {

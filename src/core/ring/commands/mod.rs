@@ -10,7 +10,9 @@
 //! | `quiet` | QUIET: which users are quiet at all proxies |
 //! | `task_waits`, `waitlist` | MAY-MOVE: moves that wait for deliveries and commands; the users of one |
 //! | `flushes` | all users of a backend move |
-//! | `evacuations`, `urgent` | EVACUATE and MOVE-FIRST: users who wait move first; the queue and the pace of their moves |
+//! | `evacuations`, `urgent` | EVACUATE and MOVE-FIRST: users who wait move first; their queue |
+//! | `pace` | PACE: how fast drains and rebalances may move users |
+//! | `waves` | when the moves begin that are exempt from the limit |
 //! | `mover` | how flushes and drains move a user |
 //! | `interrupted` | commands that an upgrade interrupts |
 //! | `audit` | who has commanded what, for the logs of all proxies |
@@ -22,12 +24,14 @@ mod grace;
 mod graceful;
 mod interrupted;
 mod mover;
+mod pace;
 mod queue;
 mod quiet;
 mod replies;
 mod task_waits;
 mod urgent;
 mod waitlist;
+mod waves;
 
 pub(crate) use evacuations::Evacuations;
 pub(crate) use flushes::{FlushCommand, Flushes};
@@ -35,7 +39,8 @@ pub(crate) use grace::Backlog;
 pub use grace::GracePeriod;
 pub(crate) use graceful::{GracefulCommand, GracefulCommands};
 pub(crate) use interrupted::InterruptedCommands;
-pub(crate) use mover::{Mover, SHARDS_PER_TURN};
+pub(crate) use mover::{MoveLimit, Mover, ROOM_PAUSE, SHARDS_PER_TURN};
+pub(crate) use pace::{Spread, TierPace};
 pub use queue::MAX_REQUESTS;
 pub(crate) use queue::{Admission, CommandQueue};
 pub(crate) use quiet::{QuietAnswer, QuietLine, QuietQuestions, is_quiet};

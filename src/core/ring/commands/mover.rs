@@ -1,6 +1,9 @@
 //! How flushes and drains move a user: at once, after its tasks, or when it is quiet.
 
+use std::time::Duration;
+
 use super::grace::GracePeriod;
+use super::pace::{MAX_PACED_MOVES, TierPace};
 use super::quiet::QuietQuestions;
 use super::task_waits::{TaskWaits, longest_wait};
 use crate::ring::driver::Table;
@@ -19,19 +22,79 @@ pub(crate) const SHARDS_PER_TURN: usize = 16;
 /// delivered.
 const REST: u32 = 2;
 
+/// How soon a command looks again when too many users are moving. A move takes `director_user_kick_delay` at least,
+/// which is seconds as a rule.
+pub(crate) const ROOM_PAUSE: Duration = Duration::from_millis(10);
+
+/// How many users a command may have moving, those of other commands and proxies included.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum MoveLimit {
+    /// `director_max_parallel_moves`, or the command's own number. Exempt moves do not count.
+    Parallel(usize),
+    /// [`MAX_PACED_MOVES`]. The moves are exempt, and begin in waves.
+    Paced,
+}
+
+impl MoveLimit {
+    pub fn most(self) -> usize {
+        match self {
+            MoveLimit::Parallel(most) => most,
+            MoveLimit::Paced => MAX_PACED_MOVES,
+        }
+    }
+}
+
 /// The parts that a turn of a flush or a drain works with.
 pub(crate) struct Mover<'a, T> {
     pub tier: &'a mut TierState,
     pub moves: &'a mut UserMoves,
     pub task_waits: &'a mut TaskWaits,
     pub quiet: &'a mut QuietQuestions,
+    pub pace: &'a mut TierPace,
     pub table: &'a mut T,
 }
 
 impl<T: Table> Mover<'_, T> {
-    /// Whether fewer than `most` users are moving, those of other commands and proxies included. Exempt moves do not count.
-    pub fn has_room(&self, most: usize) -> bool {
-        self.moves.running().moving() - self.moves.exempt() < most
+    /// The limit of a command that may have `most` users moving, unless it `is_paced` and the tier allows that.
+    pub fn limit(&self, is_paced: bool, most: usize) -> MoveLimit {
+        if is_paced && self.pace.lifts_limit(self.tier.now().mono) {
+            MoveLimit::Paced
+        } else {
+            MoveLimit::Parallel(most)
+        }
+    }
+
+    /// Whether one more user may move.
+    pub fn has_room(&self, limit: MoveLimit) -> bool {
+        let (running, exempt) = (self.moves.running(), self.moves.exempt());
+        let counted = match limit {
+            MoveLimit::Paced => running.moving(),
+            // Only its issuer knows that a move is exempt.
+            _ if self.pace.has_exempt_moves(self.tier.now().mono) => {
+                running.ours().saturating_sub(exempt)
+            }
+            MoveLimit::Parallel(_) => running.moving() - exempt,
+        };
+        counted < limit.most()
+    }
+
+    /// Whether further users must wait for the next wave. Those who are being asked for still belong to the last one.
+    pub fn awaits_wave(&self, limit: MoveLimit) -> bool {
+        limit == MoveLimit::Paced && !self.pace.is_wave_open(self.tier.now().mono)
+    }
+
+    /// Whether planned moves wait for the upgrade of some proxy.
+    pub fn is_paused(&self) -> bool {
+        self.pace.is_paused(self.tier.now().mono)
+    }
+
+    /// Begins the move of a command.
+    pub fn start(&mut self, key: UserKey, to: BackendId, limit: MoveLimit) {
+        self.moves.start(key, to, self.tier, self.table);
+        if limit == MoveLimit::Paced {
+            self.moves.exempt_from_limit(key);
+            self.pace.move_begun(self.tier);
+        }
     }
 
     /// Whether users wait for their tasks before they leave this backend.
@@ -45,10 +108,10 @@ impl<T: Table> Mover<'_, T> {
     }
 
     /// Moves a user to where the hash ring says, if that is another backend.
-    pub fn leave(&mut self, from: BackendId, key: UserKey) -> MoveStart {
+    pub fn leave(&mut self, from: BackendId, key: UserKey, limit: MoveLimit) -> MoveStart {
         match next_backend(from, key, self.tier, self.table) {
             Ok(to) => {
-                self.moves.start(key, to, self.tier, self.table);
+                self.start(key, to, limit);
                 MoveStart::Moves
             }
             Err(why_not) => why_not,
@@ -61,6 +124,7 @@ impl<T: Table> Mover<'_, T> {
         from: BackendId,
         key: UserKey,
         until: Option<Mono>,
+        limit: MoveLimit,
     ) -> MoveStart {
         if let Err(why_not) = next_backend(from, key, self.tier, self.table) {
             return why_not;
@@ -68,7 +132,7 @@ impl<T: Table> Mover<'_, T> {
         let limits = self.tier.limits();
         let list = self.task_waits.list(Plan::Drain(from));
         list.release_staying(REST * longest_wait(limits), self.tier.now().mono);
-        if list.is_full(limits.max_parallel_moves) {
+        if list.is_full(limit.most()) {
             MoveStart::Full
         } else if list.add(key, until) {
             MoveStart::Asked

@@ -168,6 +168,7 @@ impl TaskWaits {
                 action: GracefulAction::Move(single.user.0, single.to),
                 until: None,
                 wait_left: until.duration_since(tier.now().mono),
+                pace: None,
             });
         }
         taken

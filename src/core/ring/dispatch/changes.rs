@@ -73,6 +73,7 @@ impl Ring {
         self.receipts
             .roll_call_is_home(&outcome, renewal, &tier.mesh);
         self.flushes.roll_call_is_home(&outcome);
+        self.pace.roll_call_is_home(&outcome);
         tier.confirm_closures(&outcome, renewal, !ending.is_empty());
     }
 }

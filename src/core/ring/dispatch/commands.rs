@@ -1,5 +1,7 @@
 //! Operators' commands: what each waits for, and which part carries it out.
 
+use std::num::NonZeroU32;
+
 use crate::backends::{BackendError, NewBackend};
 use crate::ring::backends::Fate;
 use crate::ring::backends::commands::{SetWeight, add_named, discover, set_down, set_weight};
@@ -92,7 +94,9 @@ impl Ring {
                     .fail_all(withdrawn, CommandError::Overtaken, &mut self.tier.mesh);
                 return self.answer(ticket, Ok(()));
             }
-            Request::ResetUsers { backend, max } => self.begin_flush(ticket, *backend, *max, None),
+            Request::ResetUsers { backend, max } => {
+                self.begin_flush(ticket, *backend, *max, None, None)
+            }
             Request::Graceful(command) => self.begin_graceful(ticket, command, table),
             Request::Failback(tag) => match self.check_failback(tag) {
                 Ok(()) => self
@@ -106,6 +110,7 @@ impl Ring {
                 &mut self.records,
                 &mut self.tier,
             ),
+            Request::MoveRates => return self.pace.add_asker(ticket, self.tier.now().mono),
             Request::Confirmations => self.receipts.add(ticket, &mut self.tier),
         };
         self.answer_if_failed(ticket, begun);
@@ -146,6 +151,7 @@ impl Ring {
         backend: Option<BackendId>,
         max_moves: Option<usize>,
         until: Option<Mono>,
+        rate: Option<NonZeroU32>,
     ) -> Result<(), RequestError> {
         let known = self.tier.backends();
         let backends = match backend {
@@ -161,6 +167,7 @@ impl Ring {
             max_moves: max_moves.unwrap_or(self.tier.limits().max_parallel_moves),
             has_own_limit: max_moves.is_some(),
             until,
+            rate,
         };
         self.flushes
             .begin(command, self.interrupted.flushes(), &mut self.tier.mesh)
@@ -233,7 +240,7 @@ impl Ring {
             TierCommand::ForgetUsers(ip) => {
                 self.backend_lines.drop_by_command(*ip, Fate::Emptied, tier)
             }
-            TierCommand::Drain(ip, rate) => drains::commands::begin(*ip, *rate, None, by, tier),
+            TierCommand::Drain(ip, pace) => drains::commands::begin(*ip, *pace, None, by, tier),
             TierCommand::CancelDrain(ip) => drains::commands::cancel(*ip, by, tier),
             TierCommand::Move(user, to) => self.move_user(*user, *to, table),
             TierCommand::KickUser(name) => {

@@ -50,10 +50,10 @@ impl Ring {
         let seconds = u64::from(command.seconds);
         let until = now.mono + Duration::from_secs(seconds);
         match &*command.request {
-            &Request::Command(TierCommand::Drain(backend, rate)) => {
+            &Request::Command(TierCommand::Drain(backend, pace)) => {
                 let until = Some(Wall(now.wall.0 + seconds));
                 let result =
-                    drains::commands::begin(backend, rate, until, ticket.asker(), &mut self.tier);
+                    drains::commands::begin(backend, pace, until, ticket.asker(), &mut self.tier);
                 self.answer_when_synced(
                     ticket,
                     &command.request,
@@ -61,7 +61,7 @@ impl Ring {
                 );
             }
             &Request::ResetUsers { backend: id, max } => {
-                let begun = self.begin_flush(ticket, id, max, Some(until));
+                let begun = self.begin_flush(ticket, id, max, Some(until), command.rate);
                 self.answer_if_failed(ticket, begun);
             }
             request => {
@@ -176,27 +176,33 @@ impl Ring {
             moves: &mut self.moves,
             task_waits: &mut self.task_waits,
             quiet: &mut self.quiet,
+            pace: &mut self.pace,
             table,
         };
         let is_synced = mover.tier.is_synced();
         match proposal.purpose {
             QuietPurpose::Command(ticket) => self.run_quiet(ticket, table),
-            QuietPurpose::Drain(backend)
-                if is_synced && mover.has_room(mover.tier.limits().max_parallel_moves) =>
-            {
+            QuietPurpose::Drain(backend) if is_synced => {
+                let is_paced = mover.tier.drains().is_paced(backend);
+                let limit = mover.limit(is_paced, mover.tier.limits().max_parallel_moves);
+                if !mover.has_room(limit) {
+                    return;
+                }
                 if mover.waits_for_tasks(backend) {
-                    mover.ask_to_leave(backend, key, None);
-                } else if mover.leave(backend, key) == MoveStart::Moves {
+                    mover.ask_to_leave(backend, key, None, limit);
+                } else if mover.leave(backend, key, limit) == MoveStart::Moves {
                     let (drains, _) = self.tier.change_drains();
                     drains.count_moved(backend);
                 }
             }
-            QuietPurpose::Flush(ticket, backend)
-                if is_synced && mover.has_room(self.flushes.max_moves(ticket)) =>
-            {
+            QuietPurpose::Flush(ticket, backend) if is_synced => {
+                let limit = self.flushes.limit(ticket, &mover);
+                if !mover.has_room(limit) {
+                    return;
+                }
                 if mover.waits_for_tasks(backend) {
                     self.task_waits.ask_once(Plan::Flush(ticket, backend), key);
-                } else if mover.leave(backend, key) == MoveStart::Moves {
+                } else if mover.leave(backend, key, limit) == MoveStart::Moves {
                     self.flushes.count_moved(ticket);
                 }
             }

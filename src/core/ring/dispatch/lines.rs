@@ -203,10 +203,11 @@ impl Ring {
                 self.follow_quiet_answer(answer, table);
             }
             Command::Evacuation(line) => {
-                if let Some(user) = self.evacuations.received(line, tier) {
+                if let Some(user) = self.evacuations.received(line, tier, table) {
                     self.flushes.move_first(user, tier, table);
                 }
             }
+            Command::Pace(question) => self.pace_received(question),
             Command::AskFirst => self.task_waits.ask_first_received(id, &mut tier.mesh),
             Command::MayMove(question) => self.task_waits.received(&question, tier, table),
 

@@ -10,12 +10,14 @@
 //! | `commands` | operators' commands |
 //! | `graceful` | those that wait for quiet sessions |
 //! | `planned` | moves of one user that wait |
+//! | `pace` | what this proxy says of the pace of planned moves |
 
 mod changes;
 mod commands;
 mod graceful;
 mod handshake;
 mod lines;
+mod pace;
 mod planned;
 mod settle;
 mod voters;

@@ -41,6 +41,7 @@ impl Ring {
         self.run_queued(table);
         self.interrupt_or_resume_commands(table);
         self.moves.forget_lost(&mut self.tier, table);
+        self.advance_pace();
         self.empty_backends(table);
         self.advance_graceful(table);
         self.advance_planned(table);
@@ -60,6 +61,7 @@ impl Ring {
             moves: &mut self.moves,
             task_waits: &mut self.task_waits,
             quiet: &mut self.quiet,
+            pace: &mut self.pace,
             table,
         };
         self.flushes.advance(
@@ -198,6 +200,7 @@ impl Ring {
             quiet: _,
             flushes: _,
             evacuations: _,
+            pace: _,
             interrupted: _,
             restored: _,
             is_excluded: _,

@@ -1,6 +1,7 @@
 //! An operator begins, changes or cancels a drain.
 
 use std::num::NonZeroU32;
+use std::time::Duration;
 
 use super::MAX_RATE;
 use super::drain::{Drain, DrainState, Draining};
@@ -8,24 +9,34 @@ use super::lines::announce;
 use crate::Wall;
 use crate::backends::{Backend, BackendError};
 use crate::ring::backends::commands::{SetWeight, check_changeable, set_weight};
-use crate::ring::driver::{Asker, Change, CommandError, Event};
+use crate::ring::driver::{Asker, Change, CommandError, DrainPace, Event};
 use crate::ring::tier::{TierState, takes_users};
 use homing_wire::identity::BackendId;
+
+/// How long the users of a deferred drain stay, if its command is not repeated.
+const DEFERRAL: Duration = Duration::from_mins(1);
 
 /// Takes a backend's weight away and has its users leave, or changes how they do. `until`: as in [`Draining`].
 pub(crate) fn begin(
     id: BackendId,
-    rate: NonZeroU32,
+    pace: DrainPace,
     until: Option<Wall>,
     by: Asker,
     tier: &mut TierState,
 ) -> Result<(), CommandError> {
-    let rate = rate.min(NonZeroU32::new(MAX_RATE).unwrap_or(rate));
+    let rate = pace
+        .rate
+        .min(NonZeroU32::new(MAX_RATE).unwrap_or(pace.rate));
     let backend = tier.backends().find(id).ok_or(BackendError::Unknown(id))?;
     let weight = backend.weight;
     check_others(backend, tier)?;
     tier.end_void_drains();
     let now = tier.now();
+    let start = if pace.is_deferred {
+        now.mono + DEFERRAL
+    } else {
+        now.mono
+    };
     let me = tier.mesh.me();
     let (drains, mesh) = tier.change_drains();
     let known = drains.position(id);
@@ -35,13 +46,13 @@ pub(crate) fn begin(
     {
         drain.shown.rate = rate;
         drain.shown.until = until;
+        drain.is_paced = pace.is_paced;
         if drain.shown.proxy == me {
-            drain.next_user = now.mono;
-            drain.next_turn = Some(now.mono);
+            drain.continue_at(start);
         } else {
             drain.shown.proxy = me;
             drain.shown.state = DrainState::Draining;
-            drain.begin(now.mono);
+            drain.begin(start);
         }
         mesh.log(Event::Ordered(Change::Drains { backend: id, rate }));
         announce(drain, mesh);
@@ -73,7 +84,8 @@ pub(crate) fn begin(
     };
     let mut drain = Drain::new(shown, earlier.map_or(0, |drain| drain.number), now.mono);
     drain.has_no_weight = true;
-    drain.begin(now.mono);
+    drain.is_paced = pace.is_paced;
+    drain.begin(start);
     let (drains, mesh) = tier.change_drains();
     announce(&mut drain, mesh);
     drains.0.push(drain);

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU32;
 
-use crate::ring::commands::Backlog;
+use crate::ring::commands::{Backlog, Spread};
 use crate::{Mono, UserKey, Wall};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{Drain as DrainLine, MemberId};
@@ -76,8 +76,9 @@ pub(super) struct Drain {
     pub is_unannounced: bool,
     /// When this proxy goes on with the drain. `None`: it is over, or another proxy carries it out.
     pub next_turn: Option<Mono>,
-    /// When the next user may leave.
-    pub next_user: Mono,
+    /// As in [`crate::ring::DrainPace`].
+    pub is_paced: bool,
+    pub spread: Spread,
     /// The next shard to be looked through.
     pub shard: usize,
     /// Users that were found in the last shard.
@@ -99,7 +100,8 @@ impl Drain {
             has_no_weight: false,
             is_unannounced: false,
             next_turn: None,
-            next_user: now,
+            is_paced: false,
+            spread: Spread::starting(now),
             shard: 0,
             found: Vec::new(),
             backlog: Backlog::default(),
@@ -126,6 +128,7 @@ impl Drain {
         };
         Some(Drain {
             is_over: line.state == OVER,
+            is_paced: line.is_paced,
             ..Drain::new(shown, line.number, now)
         })
     }
@@ -145,16 +148,27 @@ impl Drain {
             begun: shown.begun.0,
             moved: shown.moved,
             until: shown.until.map_or(0, |until| until.0),
+            is_paced: self.is_paced,
         }
     }
 
     /// This proxy carries the drain out from the first user on, at this time.
     pub fn begin(&mut self, at: Mono) {
-        self.next_user = at;
-        self.next_turn = Some(at);
+        self.continue_at(at);
         self.shard = 0;
         self.found.clear();
         self.is_occupied = false;
+    }
+
+    /// The next user leaves at this time.
+    pub fn continue_at(&mut self, at: Mono) {
+        self.spread = Spread::starting(at);
+        self.next_turn = Some(at);
+    }
+
+    /// Whether this proxy moves the drain's users.
+    pub fn is_active(&self) -> bool {
+        self.next_turn.is_some() && !self.only_checks
     }
 
     pub fn end(&mut self) {

@@ -127,7 +127,8 @@ impl Drains {
             ..*line
         };
         let mut lines: Vec<DrainLine> = self.0.iter().map(Drain::line).collect();
-        lines.sort_by_key(|line| line.backend);
+        // Release 1.2 reads only the first 16.
+        lines.sort_by_key(|line| (line.state == OVER, line.backend));
         let has_changed = !lines.iter().map(lasting).eq(shown.iter().map(lasting));
         if has_changed {
             builder.set_drains(lines.into());

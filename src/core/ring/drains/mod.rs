@@ -15,7 +15,7 @@ use std::time::Duration;
 use super::driver::Event;
 use super::mesh::Mesh;
 use super::timers::Timer;
-use crate::backends::Backends;
+use crate::backends::{Backends, MAX_BACKENDS};
 use homing_wire::identity::BackendId;
 
 pub(crate) mod commands;
@@ -26,12 +26,11 @@ pub(crate) mod turn;
 use drain::Drain;
 pub use drain::{DrainState, Draining};
 
-/// Most drains that are remembered, those that are over included. An operator empties a machine or a
-/// rack; each holds the users of a shard.
-pub const MAX_DRAINS: usize = 16;
+/// Most drains that are remembered, those that are over included: one for each backend.
+pub const MAX_DRAINS: usize = MAX_BACKENDS;
 
-/// Most users a second that can be asked for: more than `director_max_parallel_moves` lets through
-/// anywhere, and far from what a nanosecond clock cannot tell apart.
+/// Most users a second that can be asked for: more than any limit on parallel moves lets through,
+/// and far from what a nanosecond clock cannot tell apart.
 pub const MAX_RATE: u32 = 100_000;
 
 /// How soon a drain looks again at whatever must change before it can go on.
@@ -74,6 +73,23 @@ impl Drains {
             .any(|drain| drain.shown.backend == backend && drain.next_turn.is_some())
     }
 
+    /// How many backends this proxy is moving users away from.
+    pub fn active(&self) -> usize {
+        self.0.iter().filter(|drain| drain.is_active()).count()
+    }
+
+    /// Whether an operator has set the pace of one of them.
+    pub fn has_paced(&self) -> bool {
+        self.0
+            .iter()
+            .any(|drain| drain.is_active() && drain.is_paced)
+    }
+
+    /// Whether an operator has set the pace of this backend's drain.
+    pub fn is_paced(&self, backend: BackendId) -> bool {
+        self.position(backend).is_some_and(|at| self.0[at].is_paced)
+    }
+
     /// One more user of a drain is on its way.
     pub fn count_moved(&mut self, backend: BackendId) {
         if let Some(drain) = self.of_backend(backend).next() {
@@ -94,11 +110,10 @@ impl Drains {
         mesh.timers_mut().set(Timer::Drains, next);
     }
 
-    /// Forgets a drain that is over if there is no room for another one. Returns false if all are under way.
+    /// Forgets a drain that is over if there is no room for another one. Returns false if none is over.
     fn make_room(&mut self) -> bool {
         if self.0.len() == MAX_DRAINS {
-            let over = self.0.iter().position(|drain| drain.is_over);
-            let Some(at) = over.or_else(|| self.0.iter().position(Drain::is_done)) else {
+            let Some(at) = self.0.iter().position(|drain| drain.is_over) else {
                 return false;
             };
             self.0.remove(at);

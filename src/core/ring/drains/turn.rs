@@ -6,7 +6,7 @@ use super::PAUSE;
 use super::drain::{Drain, DrainState};
 use super::lines::log_done;
 use crate::moves::Moving;
-use crate::ring::commands::{GracePeriod, Mover, SHARDS_PER_TURN};
+use crate::ring::commands::{GracePeriod, MoveLimit, Mover, ROOM_PAUSE, SHARDS_PER_TURN};
 use crate::ring::driver::Table;
 use crate::ring::moves::leaving::{MoveStart, users_of};
 use crate::ring::tier::TierState;
@@ -15,16 +15,8 @@ use crate::ring::timers::Timer;
 use crate::users::SHARDS;
 use crate::{Mono, UserKey, Wall};
 
-/// Users that could have left while the ring was busy elsewhere are made up for, but only those of this time. After a
-/// long wait they must not all leave at once.
-const CATCH_UP: Duration = Duration::from_millis(100);
-
-/// How soon a drain looks again when too many users are moving. A move takes `director_user_kick_delay` at least, which
-/// is seconds as a rule.
-const ROOM_PAUSE: Duration = Duration::from_millis(10);
-
-/// Gives every drain that is due a turn. During an upgrade nobody leaves, since the next process would not know of a
-/// move that begins now.
+/// Gives every drain that is due a turn. During the upgrade of any proxy nobody leaves, since its next process would not
+/// know of a move that begins now.
 pub(crate) fn advance<T: Table>(is_upgrading: bool, mover: &mut Mover<'_, T>) {
     let now = mover.tier.now().mono;
     if !mover.tier.mesh.timers().is_due(Timer::Drains, now) {
@@ -34,14 +26,16 @@ pub(crate) fn advance<T: Table>(is_upgrading: bool, mover: &mut Mover<'_, T>) {
     let (drains, _) = mover.tier.change_drains();
     let mut drains = std::mem::take(drains);
     let mut shards = SHARDS_PER_TURN;
+    let active = drains.active();
     for drain in drains
         .0
         .iter_mut()
         .filter(|drain| drain.next_turn.is_some_and(|at| at <= now))
     {
-        drain.next_turn = match is_upgrading {
-            true => Some(now + PAUSE),
-            false => drain.take_turn(&mut shards, mover),
+        drain.next_turn = if is_upgrading || mover.is_paused() {
+            Some(now + PAUSE)
+        } else {
+            drain.take_turn(&mut shards, active, mover)
         };
         drain.is_unannounced = drain.next_turn.is_none() && !drain.only_checks;
     }
@@ -57,10 +51,11 @@ pub(crate) fn advance<T: Table>(is_upgrading: bool, mover: &mut Mover<'_, T>) {
 
 impl Drain {
     /// Has as many users leave as may, and looks through at most `shards`. Returns when there is more to do. `None`: it
-    /// is done.
+    /// is done. `active` drains share the limit.
     fn take_turn<T: Table>(
         &mut self,
         shards: &mut usize,
+        active: usize,
         mover: &mut Mover<'_, T>,
     ) -> Option<Mono> {
         let now = mover.tier.now().mono;
@@ -70,30 +65,34 @@ impl Drain {
             }
             return Some(now + PAUSE);
         }
-        if !self.move_free_users(mover) {
+        let limit = mover.limit(self.is_paced, mover.tier.limits().max_parallel_moves);
+        if !self.move_free_users(limit, mover) {
             return self.wait(DrainState::Full, now + ROOM_PAUSE);
         }
-        self.next_user = self.next_user.max(now - CATCH_UP);
-        let grace = self.grace(mover.tier);
+        let is_paced = limit == MoveLimit::Paced;
+        let parallel_moves = limit.most() / if is_paced { active.max(1) } else { 1 };
+        let grace = self.grace(parallel_moves, mover.tier);
         // The time for quiet sessions is nearly over, so nobody who is left waits for a turn.
         let is_late = grace.is_some_and(|grace| grace.is_nearly_over(now));
         let grace = grace.filter(|grace| !grace.is_over(now));
-        let pause = match is_late {
-            true => Duration::ZERO,
-            false => Duration::from_secs(1) / self.shown.rate.get(),
-        };
         loop {
             if let Some(&key) = self.found.last() {
-                if self.next_user > now && !is_late {
-                    return self.wait(DrainState::Draining, self.next_user);
+                let next_user = self.spread.next_user(is_paced, now);
+                if next_user > now && !is_late {
+                    return self.wait(DrainState::Draining, next_user);
                 }
-                if !mover.has_room(mover.tier.limits().max_parallel_moves) {
+                if mover.awaits_wave(limit) {
+                    return self.wait(DrainState::Draining, now + ROOM_PAUSE);
+                }
+                if !mover.has_room(limit) {
                     return self.wait(DrainState::Full, now + ROOM_PAUSE);
                 }
-                match self.drain_one(key, grace, mover) {
+                match self.drain_one(key, grace, limit, mover) {
                     started @ (MoveStart::Moves | MoveStart::Asked) => {
                         self.shown.moved += u64::from(started == MoveStart::Moves);
-                        self.next_user = self.next_user + pause;
+                        if !is_late {
+                            self.spread.count(self.shown.rate);
+                        }
                     }
                     MoveStart::Passed => {}
                     MoveStart::Full => return self.wait(DrainState::Draining, now + ROOM_PAUSE),
@@ -131,15 +130,12 @@ impl Drain {
     }
 
     /// The time of a graceful drain on this proxy's clock. It is nearly over when the users who are left just fit in.
-    fn grace(&self, tier: &TierState) -> Option<GracePeriod> {
+    fn grace(&self, parallel_moves: usize, tier: &TierState) -> Option<GracePeriod> {
         let now = tier.now();
         let between = |from: Wall, to: Wall| Duration::from_secs(to.0.saturating_sub(from.0));
         let since = now.mono - between(self.shown.begun, now.wall);
         let until = now.mono + between(now.wall, self.shown.until?);
-        let limits = tier.limits();
-        let backlog = self
-            .backlog
-            .time(limits.max_parallel_moves, limits.kick_delay);
+        let backlog = self.backlog.time(parallel_moves, tier.limits().kick_delay);
         Some(GracePeriod::new(since, until).with_lead(backlog.saturating_add(PAUSE)))
     }
 
@@ -147,30 +143,31 @@ impl Drain {
         &self,
         key: UserKey,
         grace: Option<GracePeriod>,
+        limit: MoveLimit,
         mover: &mut Mover<'_, T>,
     ) -> MoveStart {
         let backend = self.shown.backend;
         if let Some(grace) = grace {
             mover.propose(key, QuietPurpose::Drain(backend), &grace)
         } else if mover.waits_for_tasks(backend) {
-            mover.ask_to_leave(backend, key, Some(mover.end_of_wait()))
+            mover.ask_to_leave(backend, key, Some(mover.end_of_wait()), limit)
         } else {
-            mover.leave(backend, key)
+            mover.leave(backend, key, limit)
         }
     }
 
     /// Moves the users whose tasks have ended. Returns false if there is no room for all.
-    fn move_free_users<T: Table>(&mut self, mover: &mut Mover<'_, T>) -> bool {
+    fn move_free_users<T: Table>(&mut self, limit: MoveLimit, mover: &mut Mover<'_, T>) -> bool {
         let plan = Plan::Drain(self.shown.backend);
-        let most = mover.tier.limits().max_parallel_moves;
-        while mover.has_room(most) {
+        while mover.has_room(limit) {
             let Some(key) = mover
                 .task_waits
-                .take_free(plan, most, mover.tier.now().mono)
+                .take_free(plan, limit.most(), mover.tier.now().mono)
             else {
                 return true;
             };
-            self.shown.moved += u64::from(mover.leave(self.shown.backend, key) == MoveStart::Moves);
+            self.shown.moved +=
+                u64::from(mover.leave(self.shown.backend, key, limit) == MoveStart::Moves);
         }
         !mover.task_waits.has_free(plan)
     }

@@ -71,9 +71,9 @@ pub enum TierCommand {
     Remove(BackendId),
     /// Forgets the users of a backend. Ends no sessions.
     ForgetUsers(BackendId),
-    /// Gives a backend no new users, and has its users leave it, this many a second, [`crate::ring::MAX_RATE`]
-    /// at most. Of a backend that is being drained, only the rate changes.
-    Drain(BackendId, NonZeroU32),
+    /// Gives a backend no new users, and has its users leave it. Of a backend that is being drained, only the pace
+    /// changes.
+    Drain(BackendId, DrainPace),
     /// Ends a drain, and gives the backend the weight that it had before.
     CancelDrain(BackendId),
     /// Sends a user to another backend.
@@ -90,6 +90,27 @@ pub enum TierCommand {
     RemoveProxy(MemberId),
     /// Removes the first proxy in the list that has this address.
     RemoveProxyAt(IpAddr),
+}
+
+/// How fast the users of a drain leave.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DrainPace {
+    /// Users a second, [`crate::ring::MAX_RATE`] at most.
+    pub rate: NonZeroU32,
+    /// The operator has set the pace, so the rate may exceed what the limit on parallel moves allows.
+    pub is_paced: bool,
+    /// The users stay until the command is repeated, for a minute at most. Meanwhile the rest of a rack loses its weight.
+    pub is_deferred: bool,
+}
+
+impl From<NonZeroU32> for DrainPace {
+    fn from(rate: NonZeroU32) -> DrainPace {
+        DrainPace {
+            rate,
+            is_paced: false,
+            is_deferred: false,
+        }
+    }
 }
 
 impl TierCommand {

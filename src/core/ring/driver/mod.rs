@@ -27,7 +27,7 @@ mod request;
 mod table;
 
 pub use basics::{ConnId, Now, Permission};
-pub use command::{CommandError, Staying, TierCommand};
+pub use command::{CommandError, DrainPace, Staying, TierCommand};
 pub(crate) use ending::NOWHERE;
 pub use ending::{Flush, FlushResult, Kick};
 pub use event::{Asker, Change, Event, Level};
@@ -41,6 +41,7 @@ pub use query::{QueryEvent, QueryInput};
 pub use record_events::{HomesEvent, TagEvent};
 pub(crate) use request::SYNC_LIMIT;
 pub use request::{
-    Answer, FailbackError, FailoverRequest, Graceful, Request, RequestError, Resolved, Ticket,
+    Answer, FailbackError, FailoverRequest, Graceful, MoveRates, Request, RequestError, Resolved,
+    Ticket,
 };
 pub use table::Table;

@@ -1,6 +1,7 @@
 //! What operators ask for, and the answers (docs/protocol/admin.md, waiting).
 
 use std::net::IpAddr;
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use thiserror::Error;
@@ -61,6 +62,8 @@ pub enum Request {
     /// Which proxies have not ended the sessions of the moves and kicks before? [`Answer::Unconfirmed`] comes when all
     /// that can be reached have, or after `move_timeout`.
     Confirmations,
+    /// How fast can the tier move users? [`Answer::MoveRates`] comes within seconds.
+    MoveRates,
     /// Sets or lifts a record. It is answered at once, before the disk and the other proxies have it.
     Record(RecordChange),
     /// Sets or removes home records. It is answered as [`Request::Record`] is.
@@ -102,6 +105,19 @@ pub struct Graceful {
     pub user: UserHash,
     /// The timeout in seconds from now, after which the request is carried out in any case.
     pub seconds: u32,
+    /// For a bulk reset whose operator has set its pace: users a second.
+    pub rate: Option<NonZeroU32>,
+}
+
+/// How many users the whole tier can move in a second, if their sessions end at once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MoveRates {
+    /// [`crate::ring::Limits::max_parallel_moves`].
+    pub max_parallel_moves: usize,
+    /// Within that limit.
+    pub limited: u64,
+    /// For commands whose operator has set their pace.
+    pub paced: u64,
 }
 
 /// What came of a request.
@@ -111,6 +127,8 @@ pub enum Answer {
     Done,
     /// Answers [`Request::Confirmations`]: these proxies have not confirmed.
     Unconfirmed(Vec<MemberId>),
+    /// Answers [`Request::MoveRates`].
+    MoveRates(MoveRates),
     /// The request was not carried out, or its result is unknown.
     Failed(RequestError),
 }
@@ -215,6 +233,7 @@ impl Request {
             Request::ForgetAll | Request::Failback(_) | Request::Failover(_) => true,
             Request::ResetUsers { .. }
             | Request::Confirmations
+            | Request::MoveRates
             | Request::Withdraw(_)
             | Request::Homes(_)
             | Request::Record(_)
@@ -230,6 +249,7 @@ impl Request {
             | Request::ResetUsers { .. }
             | Request::Graceful(_)
             | Request::Confirmations
+            | Request::MoveRates
             | Request::Withdraw(_)
             | Request::Failback(_)
             | Request::Failover(_)
@@ -251,6 +271,7 @@ impl Request {
             | Request::ResetUsers { .. }
             | Request::Graceful(_)
             | Request::Confirmations
+            | Request::MoveRates
             | Request::Withdraw(_)
             | Request::Failback(_)
             | Request::Failover(_)

@@ -34,6 +34,13 @@ pub(crate) fn users_of<T: Table>(
         return Vec::new();
     };
     table.with(shard, |shard| {
+        if shard
+            .users_per_backend()
+            .get(usize::from(slot.0))
+            .is_none_or(|&users| users == 0)
+        {
+            return Vec::new();
+        }
         let living = shard.living(tier.now().wall, tier.snapshot());
         let found = living.filter(|entry| entry.backend() == slot && wanted(entry, slot));
         found.map(Entry::key).collect()

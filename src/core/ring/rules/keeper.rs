@@ -109,6 +109,11 @@ impl RulesKeeper {
         self.saved = saved;
     }
 
+    /// Whether Dovecot's login processes ask this proxy.
+    pub fn serves_lookups(&self) -> bool {
+        self.configured.service == Service::Lookups
+    }
+
     pub fn status(&self) -> &RulesStatus {
         &self.status
     }

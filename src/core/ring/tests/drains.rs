@@ -10,7 +10,7 @@ use homing_wire::identity::BackendId;
 fn drain(n: u8, rate: u32) -> Request {
     Request::Command(TierCommand::Drain(
         backend(n),
-        NonZeroU32::new(rate).unwrap(),
+        NonZeroU32::new(rate).unwrap().into(),
     ))
 }
 

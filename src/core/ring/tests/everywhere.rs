@@ -24,7 +24,7 @@ fn draining() -> World {
 fn drain(world: &mut World, node: usize, rate: u32) {
     let rate = NonZeroU32::new(rate).unwrap();
     world
-        .command(node, TierCommand::Drain(backend(1), rate))
+        .command(node, TierCommand::Drain(backend(1), rate.into()))
         .unwrap();
 }
 

@@ -35,6 +35,7 @@ fn elsewhere(world: &World) -> BackendId {
 
 fn gracefully(request: Request, seconds: u32) -> Request {
     Request::Graceful(Graceful {
+        rate: None,
         request: Box::new(request),
         user: UserHash(ANN),
         seconds,
@@ -129,7 +130,7 @@ fn a_proxy_learns_which_of_its_users_are_silent_elsewhere() {
 
 #[test]
 fn users_who_are_never_silent_all_leave_within_the_time() {
-    let drain = Request::Command(TierCommand::Drain(backend(1), NonZeroU32::MAX));
+    let drain = Request::Command(TierCommand::Drain(backend(1), NonZeroU32::MAX.into()));
     let flush = Request::ResetUsers {
         backend: None,
         max: None,
@@ -288,7 +289,7 @@ fn left(world: &World, users: &[u32]) -> Vec<u32> {
 #[test]
 fn a_backend_is_drained_and_flushed_user_by_user() {
     let rate = NonZeroU32::new(1000).unwrap();
-    let drain = Request::Command(TierCommand::Drain(backend(1), rate));
+    let drain = Request::Command(TierCommand::Drain(backend(1), rate.into()));
     let flush = Request::ResetUsers {
         backend: Some(backend(1)),
         max: None,
@@ -324,7 +325,7 @@ fn a_backend_is_drained_and_flushed_user_by_user() {
 fn a_drain_ends_with_its_time_though_its_rate_is_low() {
     let mut world = ring(3);
     let (users, _) = crowd(&mut world);
-    let drain = Request::Command(TierCommand::Drain(backend(1), NonZeroU32::MIN));
+    let drain = Request::Command(TierCommand::Drain(backend(1), NonZeroU32::MIN.into()));
     world.request(0, 1, &gracefully(drain, 10));
     world.pass(6);
     assert!(left(&world, &users).len() > users.len() / 2);

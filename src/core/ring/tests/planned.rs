@@ -43,12 +43,16 @@ fn flush(backend: BackendId) -> Request {
 }
 
 fn drain(backend: BackendId) -> Request {
-    Request::Command(TierCommand::Drain(backend, NonZeroU32::new(1000).unwrap()))
+    Request::Command(TierCommand::Drain(
+        backend,
+        NonZeroU32::new(1000).unwrap().into(),
+    ))
 }
 
 fn gracefully(request: Request, seconds: u32) -> Request {
     let (request, user) = (Box::new(request), UserHash(ANN));
     Request::Graceful(Graceful {
+        rate: None,
         request,
         user,
         seconds,
@@ -433,6 +437,7 @@ fn a_flush_that_an_upgrade_has_interrupted_still_names_the_user_who_stays() {
     let second = (1..=3).map(backend).find(|id| *id != first).unwrap();
     let command = crate::ring::commands::FlushCommand {
         has_own_limit: false,
+        rate: None,
         ticket: Ticket(1),
         backends: vec![first, second],
         max_moves: 1,

@@ -173,6 +173,8 @@ pub(crate) struct OpenQuestions {
     pub quiet: RoundTrips<Vec<Proposal>>,
     pub may_move: RoundTrips<MayMoveSubject>,
     pub homes: RoundTrips<HomesSubject>,
+    /// A lost one needs no timer, since the next one follows within a second.
+    pub pace: RoundTrips<()>,
     /// At most one for each backend. A lost one needs no timer, since the next DNS answer begins another.
     pub polls: RoundTrips<PollSubject>,
     /// The open roll calls. They are never given up for their age, since a slow ring must grant leases too.
@@ -189,6 +191,7 @@ impl OpenQuestions {
             quiet: RoundTrips::new(first + 1),
             may_move: RoundTrips::new(first + 1),
             homes: RoundTrips::new(first + 1),
+            pace: RoundTrips::new(first + 1),
             polls: RoundTrips {
                 lost_after: POLL_LIMIT,
                 ..RoundTrips::new(first + 1)

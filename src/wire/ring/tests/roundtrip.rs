@@ -278,7 +278,9 @@ fn a_query_line() -> BoxedStrategy<Command<'static>> {
 }
 
 fn a_line_about_tasks() -> BoxedStrategy<Command<'static>> {
-    use crate::ring::{EvacuationLine, MAX_MAY_MOVE, MayMove, MoveRequest, Task};
+    use crate::ring::{
+        EvacuationLine, MAX_MAY_MOVE, MayMove, MoveRequest, PaceFlags, PaceQuestion, Task,
+    };
     let task = (an_id(), any::<(Hash, u32)>(), bytes(300), bytes(300));
     let task = task.prop_map(|(proxy, (hash, seconds), activity, user)| Task {
         proxy,
@@ -315,6 +317,22 @@ fn a_line_about_tasks() -> BoxedStrategy<Command<'static>> {
             hops,
             backend: address.into(),
             request,
+            share: (request.is_none() && hops > turns).then_some(turns),
+        })
+    });
+    let fields = (an_id(), any::<[u32; 3]>(), any::<[bool; 3]>());
+    let pace = fields.prop_map(|(asker, [number, turns, hops], flags)| {
+        let [needs_limit, is_upgrading, has_paced_command] = flags;
+        Command::Pace(PaceQuestion {
+            asker,
+            number,
+            turns,
+            hops,
+            flags: PaceFlags {
+                needs_limit,
+                is_upgrading,
+                has_paced_command,
+            },
         })
     });
     prop_oneof![
@@ -322,7 +340,8 @@ fn a_line_about_tasks() -> BoxedStrategy<Command<'static>> {
         Just(Command::Keepalive),
         question,
         name,
-        evacuation
+        evacuation,
+        pace
     ]
     .boxed()
 }
@@ -552,6 +571,7 @@ fn an_ordinary_line() -> BoxedStrategy<Command<'static>> {
                         begun: begun.into(),
                         moved: moved.into(),
                         until: until.into(),
+                        is_paced: number % 2 == 0,
                     })
                 }
             ),

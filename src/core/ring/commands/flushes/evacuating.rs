@@ -2,7 +2,7 @@
 
 use super::{BackendFlush, Flushes, MAX_FLUSHES};
 use crate::ring::commands::evacuations::{Evacuations, REPEAT_INTERVAL, WaitingUser};
-use crate::ring::commands::mover::Mover;
+use crate::ring::commands::mover::{MoveLimit, Mover};
 use crate::ring::commands::replies::Replies;
 use crate::ring::commands::urgent::MAX_URGENT_MOVES;
 use crate::ring::driver::{Asker, Table};
@@ -25,8 +25,14 @@ impl Flushes {
         }
     }
 
+    /// Whether a flush empties a backend that is down.
+    pub fn has_evacuation(&self, tier: &TierState) -> bool {
+        let mut all = self.active.iter().chain(&self.deferred);
+        all.any(|flush| flush.is_evacuation(tier))
+    }
+
     pub fn roll_call_is_home(&mut self, outcome: &RollOutcome) {
-        self.pace.roll_call_is_home(outcome);
+        self.pace.waves.roll_call_is_home(outcome);
     }
 
     /// Ends health's flushes whose backend is back, and activates deferred ones as far as there is room. Such a flush
@@ -36,7 +42,7 @@ impl Flushes {
         let is_void = |flush: &mut BackendFlush| {
             flush.ticket.asker() == Asker::Health
                 && flush.stranded.is_empty()
-                && flush.evacuated(tier).next().is_none()
+                && !flush.is_evacuation(tier)
         };
         let active = self.active.extract_if(.., is_void);
         for flush in Vec::from_iter(active.chain(self.deferred.extract_if(.., is_void))) {
@@ -60,7 +66,7 @@ impl Flushes {
             let Some((since, flush)) = next else {
                 return;
             };
-            let earliest = self.pace.earliest_start(since);
+            let earliest = self.pace.waves.earliest_start(since);
             if now < earliest {
                 return mover
                     .tier
@@ -69,7 +75,7 @@ impl Flushes {
                     .advance(Timer::Flushes, earliest);
             }
             if flush.move_waiting_user(mover) {
-                self.pace.urgent_move_begun(mover.tier);
+                self.pace.waves.move_begun(mover.tier);
             }
         }
     }
@@ -91,14 +97,17 @@ impl Flushes {
         for flush in self.active.iter_mut().chain(&mut self.deferred) {
             let is_due = match flush.next_announcement {
                 Some(next) => next <= now,
-                None => are_all_behind || !mover.has_room(flush.max_moves),
+                None => are_all_behind || !mover.has_room(flush.limit(mover)),
             };
             if is_due {
                 let backends = Vec::from_iter(flush.evacuated(mover.tier));
                 flush.next_announcement = (!backends.is_empty()).then(|| now + REPEAT_INTERVAL);
                 if !flush.urgent.is_overloaded(now) {
+                    // Under a limit the clients would come back faster than their users can move.
+                    let share = (!flush.is_limited(mover.tier)).then_some(flush.announcements);
+                    flush.announcements = flush.announcements.wrapping_add(1);
                     for backend in backends {
-                        evacuations.announce(backend, mover.tier);
+                        evacuations.announce(backend, share, mover.tier, mover.table);
                     }
                 }
             }
@@ -119,6 +128,10 @@ impl BackendFlush {
                 .is_some_and(|known| known.down)
     }
 
+    pub(super) fn is_evacuation(&self, tier: &TierState) -> bool {
+        self.evacuated(tier).next().is_some()
+    }
+
     fn evacuates(&self, backend: BackendId, tier: &TierState) -> bool {
         self.backends.contains(&backend) && self.is_forced_at(backend, tier)
     }
@@ -135,7 +148,7 @@ impl BackendFlush {
 
     fn has_room_for_urgent<T: Table>(&self, mover: &Mover<'_, T>) -> bool {
         if self.is_limited(mover.tier) {
-            mover.has_room(self.max_moves)
+            mover.has_room(self.limit(mover))
         } else {
             mover.moves.exempt() < MAX_URGENT_MOVES
         }
@@ -150,7 +163,7 @@ impl BackendFlush {
         let entry = mover.tier.entry_of(key, mover.table);
         if entry.is_some_and(|entry| entry.is_weak()) && mover.tier.mesh.right().is_some()
             || !self.evacuates(backend, mover.tier)
-            || mover.leave(backend, key) != MoveStart::Moves
+            || mover.leave(backend, key, MoveLimit::Parallel(self.max_moves)) != MoveStart::Moves
         {
             return false;
         }

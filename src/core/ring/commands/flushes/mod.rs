@@ -1,12 +1,15 @@
 //! Flushes: the users of a backend are moved to where the hash ring would place them, a bounded number at a time
-//! (docs/protocol/ring.md, moves). `evacuating` has what is special about backends that are down.
+//! (docs/protocol/ring.md, moves). `evacuating` has what is special about backends that are down, and `pacing` how fast
+//! users leave the others.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use super::evacuations::Evacuations;
-use super::grace::{Backlog, GracePeriod};
-use super::mover::{Mover, SHARDS_PER_TURN};
+use super::grace::Backlog;
+use super::mover::{Mover, ROOM_PAUSE, SHARDS_PER_TURN};
+use super::pace::Spread;
 use super::replies::Replies;
 use super::urgent::{UrgentPace, UrgentQueue};
 use super::waitlist::Waitlist;
@@ -15,7 +18,7 @@ use crate::ring::driver::{
     Asker, CommandError, Event, Kick, NOWHERE, RequestError, Staying, Table, Ticket,
 };
 use crate::ring::mesh::Mesh;
-use crate::ring::moves::leaving::{hashed_backend, still_on, users_of};
+use crate::ring::moves::leaving::{MoveStart, hashed_backend, still_on, users_of};
 use crate::ring::tier::questions::{Plan, QuietPurpose};
 use crate::ring::tier::{TierState, takes_users};
 use crate::ring::timers::Timer;
@@ -23,9 +26,10 @@ use crate::users::{Entry, SHARDS};
 use crate::{Mono, UserHash, UserKey};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{Broadcast, Hash, Task};
-use homing_wire::upgrade_state::{GracefulAction, WaitingCommand};
+use homing_wire::upgrade_state::{FlushPace, GracefulAction, WaitingCommand};
 
 mod evacuating;
+mod pacing;
 
 /// Most flushes that look through the table at a time. An operator runs one, and each holds the users of a shard.
 const MAX_FLUSHES: usize = 16;
@@ -53,6 +57,8 @@ pub(crate) struct FlushCommand {
     pub has_own_limit: bool,
     /// Users move when their sessions are quiet, and at this time in any case. `None`: they do not wait.
     pub until: Option<Mono>,
+    /// Users a second, if the operator has set the pace.
+    pub rate: Option<NonZeroU32>,
 }
 
 /// The flushes under way.
@@ -107,11 +113,6 @@ impl Flushes {
     pub fn is_at(&self, ticket: Ticket, backend: BackendId) -> bool {
         self.find(ticket)
             .is_some_and(|flush| flush.backends.front() == Some(&backend))
-    }
-
-    /// Most users that may move at a time for the flush of this ticket.
-    pub fn max_moves(&self, ticket: Ticket) -> usize {
-        self.find(ticket).map_or(0, |flush| flush.max_moves)
     }
 
     /// One more user of a graceful flush is on its way.
@@ -229,8 +230,12 @@ struct BackendFlush {
     urgent: UrgentQueue,
     /// When EVACUATE is due again. `None`: the flush has not fallen behind at a backend that is down.
     next_announcement: Option<Mono>,
+    /// How often EVACUATE was sent.
+    announcements: u32,
     begun: Mono,
     until: Option<Mono>,
+    rate: Option<NonZeroU32>,
+    spread: Spread,
     /// [`crate::backends::Backends::changes`] at the beginning of this pass, or of the one that found the first of
     /// `stranded`.
     changes_before: u64,
@@ -266,8 +271,11 @@ impl BackendFlush {
             has_own_limit: command.has_own_limit,
             urgent: UrgentQueue::default(),
             next_announcement: None,
+            announcements: 0,
             begun: now,
             until: command.until,
+            rate: command.rate,
+            spread: Spread::starting(now),
             changes_before: 0,
             shard: 0,
             found: Vec::new(),
@@ -293,6 +301,11 @@ impl BackendFlush {
             action: GracefulAction::Flush(backends.collect(), self.max_moves),
             until: self.until.map(|until| until.0),
             wait_left: Duration::ZERO,
+            pace: self.rate.map(|rate| FlushPace {
+                ticket: self.ticket.0,
+                rate,
+                has_own_limit: self.has_own_limit,
+            }),
         }
     }
 
@@ -316,6 +329,10 @@ impl BackendFlush {
         mover: &mut Mover<'_, T>,
     ) -> bool {
         let now = mover.tier.now().mono;
+        // Stranded users are half done: their kicks must still be sent.
+        if mover.is_paused() && self.stranded.is_empty() && !self.is_evacuation(mover.tier) {
+            return false;
+        }
         self.put_down_backends_first(mover);
         self.move_free_users(mover);
         if self.is_paused(mover.tier) {
@@ -387,16 +404,6 @@ impl BackendFlush {
         self.findings = Findings::default();
     }
 
-    /// The time of a graceful flush. It is nearly over when the users who are left on all its backends just fit in.
-    fn grace(&self, kick_delay: Duration) -> Option<GracePeriod> {
-        let per_backend = self
-            .backlog
-            .time(self.max_moves, kick_delay)
-            .saturating_add(QUIET_PAUSE);
-        let lead = per_backend.saturating_mul(self.backends.len() as u32);
-        Some(GracePeriod::new(self.begun, self.until?).with_lead(lead))
-    }
-
     /// Returns false if some users must wait until a move ends, or an answer comes.
     fn move_found_users<T: Table>(
         &mut self,
@@ -404,25 +411,47 @@ impl BackendFlush {
         pace: &mut UrgentPace,
         mover: &mut Mover<'_, T>,
     ) -> bool {
-        let grace = self.grace(mover.tier.limits().kick_delay);
-        let grace = grace.filter(|grace| !grace.is_over(mover.tier.now().mono));
+        let (now, limit) = (mover.tier.now().mono, self.limit(mover));
+        let grace = self.grace(limit, mover.tier.limits().kick_delay);
+        // The time for quiet sessions is nearly over, so nobody who is left waits for a turn.
+        let rate = self
+            .rate
+            .filter(|_| !grace.is_some_and(|grace| grace.is_nearly_over(now)));
+        let grace = grace.filter(|grace| !grace.is_over(now));
         let waits_for_tasks = grace.is_none() && mover.waits_for_tasks(backend);
         while let Some(&key) = self.found.last() {
+            if let Some(turn) = self.next_turn(rate, limit, mover) {
+                mover.tier.mesh.timers_mut().advance(Timer::Flushes, turn);
+                return false;
+            }
             if waits_for_tasks {
                 let until = mover.end_of_wait();
                 let list = mover.task_waits.list(Plan::Flush(self.ticket, backend));
                 // They are asked for while others move, so the question costs no time.
-                if list.is_full(self.max_moves) {
+                if list.is_full(limit.most()) {
                     return false;
                 }
                 list.add(key, Some(until));
-            } else if !mover.has_room(self.max_moves) && mover.moves.running().state(key).is_none()
-            {
+            } else if !mover.has_room(limit) && mover.moves.running().state(key).is_none() {
                 return false;
             } else if let Some(grace) = grace {
                 // Whether it has gone is seen in the next pass.
                 self.has_active_users = true;
-                mover.propose(key, QuietPurpose::Flush(self.ticket, backend), &grace);
+                match (
+                    mover.propose(key, QuietPurpose::Flush(self.ticket, backend), &grace),
+                    rate,
+                ) {
+                    (MoveStart::Full, _) => {
+                        mover
+                            .tier
+                            .mesh
+                            .timers_mut()
+                            .advance(Timer::Flushes, now + ROOM_PAUSE);
+                        return false;
+                    }
+                    (MoveStart::Asked, Some(rate)) => self.spread.count(rate),
+                    _ => {}
+                }
             } else if self.is_forced_at(backend, mover.tier) {
                 if !pace.has_room_for_bulk() {
                     return false;
@@ -450,11 +479,11 @@ impl BackendFlush {
         {
             self.found.extend(list.into_users());
         }
-        while mover.has_room(self.max_moves)
-            && let Some(key) =
-                mover
-                    .task_waits
-                    .take_free(plan, self.max_moves, mover.tier.now().mono)
+        let limit = self.limit(mover);
+        while mover.has_room(limit)
+            && let Some(key) = mover
+                .task_waits
+                .take_free(plan, limit.most(), mover.tier.now().mono)
         {
             self.move_one(backend, key, mover);
         }
@@ -510,7 +539,7 @@ impl BackendFlush {
             Some(to) => {
                 self.findings.is_occupied = true;
                 self.moved += 1;
-                mover.moves.start(key, to, mover.tier, mover.table);
+                mover.start(key, to, self.limit(mover));
             }
             None => {
                 self.moved += 1;
@@ -539,7 +568,7 @@ impl BackendFlush {
         self.backlog.passed(self.moved);
         if std::mem::take(&mut self.has_active_users) {
             self.yields = true;
-            let next = tier.now().mono + QUIET_PAUSE;
+            let next = tier.now().mono + self.pause_between_passes();
             self.pause = Some(FlushPause {
                 earliest: next,
                 latest: next,

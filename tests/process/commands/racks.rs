@@ -1,0 +1,127 @@
+//! Commands for a range of backends, and the pace of their moves.
+
+use crate::process::rig::lmtp_backend::{connect, envelope, lmtp_ring};
+use homing_kit::standalone::wait_until;
+use homing_kit::tier::{Proxy, Tier};
+
+fn range<B, P: Proxy>(tier: &Tier<B, P>, first: usize, last: usize) -> String {
+    format!("{}-{}", tier.backend(first), tier.backend(last))
+}
+
+/// A field of each backend, as the last proxy knows it.
+fn column<B, P: Proxy>(tier: &Tier<B, P>, field: &str) -> Vec<u64> {
+    let (_, output, errors) = tier.run(tier.proxies.len() - 1, &["status", "--json"]);
+    let backends: serde_json::Value = serde_json::from_str(&output).expect(&errors);
+    let backends = backends.as_array().unwrap().iter();
+    backends
+        .map(|backend| backend[field].as_u64().unwrap())
+        .collect()
+}
+
+/// Enters users into the table of the first proxy.
+fn add_users<B, P: Proxy>(tier: &Tier<B, P>, count: usize, add: impl Fn(&[String])) {
+    let names = Vec::from_iter((0..count).map(|number| format!("user{number}")));
+    names.chunks(100).for_each(add);
+    wait_until("the last proxy knows all users", || {
+        column(tier, "users").iter().sum::<u64>() == count as u64
+    });
+}
+
+#[test]
+fn a_rack_is_drained_and_gets_its_weights_and_its_users_back() {
+    let tier = lmtp_ring(2, 40)
+        .set("director_user_kick_delay", "\"0 s\"")
+        .start();
+    let rack = range(&tier, 0, 19);
+    tier.answer(0, &["backend", "weight", &range(&tier, 10, 29), "70"]);
+    add_users(&tier, 400, |names| _ = envelope(&mut connect(&tier), names));
+    let (weights, users) = (column(&tier, "vhosts"), column(&tier, "users"));
+    assert_eq!(weights, [[100; 10], [70; 10], [70; 10], [100; 10]].concat());
+
+    let drains = tier.json(0, &["backend", "drain", &rack, "--within", "2s", "--wait"]);
+    let drains = drains.as_array().unwrap().iter();
+    // A user who had gone to another backend of the rack would have been moved twice.
+    let moved = Vec::from_iter(drains.map(|drain| drain["users_moved"].as_u64().unwrap()));
+    assert_eq!(moved, users[..20]);
+    wait_until("the rack is empty", || {
+        column(&tier, "users")[..20] == [0; 20]
+    });
+
+    tier.answer(1, &["backend", "enable", &rack]);
+    assert_eq!(column(&tier, "vhosts"), weights);
+    tier.answer(1, &["backend", "rebalance", "--within", "2s"]);
+    assert_eq!(column(&tier, "users"), users);
+}
+
+#[test]
+fn a_range_that_would_leave_too_few_backends_needs_force() {
+    let tier = lmtp_ring(1, 4).start();
+    let (half, most) = (range(&tier, 0, 1), range(&tier, 1, 3));
+    for words in [
+        &["drain", &most][..],
+        &["disable", &most],
+        &["weight", &most, "0"],
+    ] {
+        tier.expect(
+            &[&["backend"], words].concat(),
+            75,
+            "would leave 1 of 4 backends in service",
+        );
+    }
+    assert_eq!(column(&tier, "vhosts"), [100; 4]);
+    tier.answer(0, &["backend", "disable", &half]);
+    // Those that are out of service already count.
+    tier.expect(&["backend", "drain", &range(&tier, 0, 2)], 75, "--force");
+    tier.answer(0, &["backend", "enable", &half]);
+    tier.answer(0, &["backend", "weight", &most, "0", "--force"]);
+    assert_eq!(column(&tier, "vhosts"), [100, 0, 0, 0]);
+
+    tier.expect(&["backend", "remove", &half], 64, "take a range");
+    tier.expect(
+        &["backend", "drain", &range(&tier, 3, 1)],
+        64,
+        "invalid range",
+    );
+    tier.expect(
+        &["backend", "drain", "192.0.2.1-192.0.2.9"],
+        68,
+        "no backend is in this range",
+    );
+}
+
+#[test]
+fn a_time_that_cannot_be_kept_gets_a_warning_and_the_drain_runs() {
+    let tier = lmtp_ring(1, 2)
+        .set("director_user_kick_delay", "\"2 s\"")
+        .set("director_max_parallel_moves", "2")
+        .start();
+    add_users(&tier, 100, |names| _ = envelope(&mut connect(&tier), names));
+    let (backend, before) = (tier.backend(0), column(&tier, "users")[0]);
+    let said = tier.answer(0, &["backend", "drain", &backend, "--within", "10m"]);
+    assert!(!said.contains("warning"), "{said}");
+    tier.expect(
+        &["backend", "drain", &backend, "--within", "5s"],
+        0,
+        "the tier moves 1 a second",
+    );
+    wait_until("users leave", || column(&tier, "users")[0] < before);
+}
+
+#[test]
+fn a_drain_pauses_for_the_upgrade_of_another_proxy() {
+    let mut tier = lmtp_ring(2, 2)
+        .set("director_user_kick_delay", "\"2 s\"")
+        .start_upgradable();
+    add_users(&tier, 1000, |names| {
+        _ = envelope(&mut connect(&tier), names)
+    });
+    let before = column(&tier, "users")[0];
+    tier.answer(
+        0,
+        &["backend", "drain", &tier.backend(0), "--now", "--rate", "5"],
+    );
+    wait_until("users leave", || column(&tier, "users")[0] < before);
+    tier.proxies[1].upgrade();
+    let left = column(&tier, "users")[0];
+    wait_until("the drain goes on", || column(&tier, "users")[0] < left);
+}
