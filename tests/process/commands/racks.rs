@@ -68,6 +68,16 @@ fn a_range_that_would_leave_too_few_backends_needs_force() {
             "would leave 1 of 4 backends in service",
         );
     }
+    tier.expect(
+        &["backend", "drain", &most, "--dry-run"],
+        0,
+        "would be refused",
+    );
+    tier.expect(
+        &["backend", "drain", &range(&tier, 0, 3), "--force"],
+        75,
+        "its users cannot leave",
+    );
     assert_eq!(column(&tier, "vhosts"), [100; 4]);
     tier.answer(0, &["backend", "disable", &half]);
     // Those that are out of service already count.

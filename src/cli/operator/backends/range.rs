@@ -14,11 +14,22 @@ use homing_wire::identity::BackendId;
 /// For a daemon that does not tell its `health_floor`.
 const DEFAULT_FLOOR: u32 = 50;
 
-/// What `host` stands for. `keeps_floor`: the command takes backends out of service, so a range must leave enough.
+/// What a range must leave in service in each of its tags.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reserve {
+    None,
+    /// Somewhere for the users of a drain to go.
+    OneBackend,
+    /// `health_floor`.
+    Floor,
+}
+
+/// What `host` stands for. A range that does not leave the `reserve` is refused. A dry run only warns of that.
 pub(crate) fn target<'a>(
     common: &AdminOptions,
     host: &'a str,
-    keeps_floor: bool,
+    reserve: Reserve,
+    is_dry_run: bool,
 ) -> Result<Target<'a>, Failure> {
     let Some(range) = range_of(host)? else {
         return Ok(Target::Host(host));
@@ -32,13 +43,27 @@ pub(crate) fn target<'a>(
             "{host}: no backend is in this range: `homing status` shows the backends"
         )));
     }
-    let floor = client.features()?.health_floor.unwrap_or(DEFAULT_FLOOR);
-    match shortage(&all, &chosen, floor).filter(|_| keeps_floor) {
-        Some(text) => Err(Failure::temporary(format!(
-            "{host}: {text}. Nothing was changed. Check the range, or repeat the command with --force"
-        ))),
-        None => Ok(Target::Range(chosen)),
+    let shortage = match reserve {
+        Reserve::None => None,
+        Reserve::OneBackend => shortage(&all, &chosen, 0)
+            .map(|text| format!("{text}, so its users cannot leave. Check the range")),
+        Reserve::Floor => {
+            let floor = client.features()?.health_floor.unwrap_or(DEFAULT_FLOOR);
+            shortage(&all, &chosen, floor).map(|text| {
+                format!("{text}, and health_floor is {floor} %. Check the range, or add --force")
+            })
+        }
+    };
+    match shortage {
+        Some(text) if is_dry_run => eprintln!("homing: warning: {host} would be refused: {text}"),
+        Some(text) => {
+            return Err(Failure::temporary(format!(
+                "{host}: nothing was changed: {text}"
+            )));
+        }
+        None => {}
     }
+    Ok(Target::Range(chosen))
 }
 
 /// The first tag of which less than `floor` percent would be left in service without `leaving`, in words.
@@ -49,10 +74,16 @@ fn shortage(all: &[Host], leaving: &[BackendId], floor: u32) -> Option<String> {
     tags.into_iter().find_map(|tag| {
         let of_tag = |backend: &&Host| backend.tag == *tag && PairRole::serves(backend.role);
         let total = all.iter().filter(of_tag).count();
-        let left = serving().filter(of_tag).filter(|backend| !leaving.contains(&backend.id)).count();
-        let of = if tag.is_empty() { String::new() } else { format!(" of tag {}", lossy(tag)) };
-        (left == 0 || left * 100 < total * floor as usize).then(|| {
-            format!("this would leave {left} of {total} backends{of} in service, and health_floor is {floor} %")
-        })
+        let left = serving()
+            .filter(of_tag)
+            .filter(|backend| !leaving.contains(&backend.id))
+            .count();
+        let of = if tag.is_empty() {
+            String::new()
+        } else {
+            format!(" of tag {}", lossy(tag))
+        };
+        (left == 0 || left * 100 < total * floor as usize)
+            .then(|| format!("it would leave {left} of {total} backends{of} in service"))
     })
 }

@@ -7,8 +7,9 @@ use clap::{Args, Subcommand};
 use super::pace::PaceArgs;
 use crate::operator::Done;
 use crate::operator::backends::drain::DrainOrder;
+use crate::operator::backends::range::{self, Reserve};
 use crate::operator::backends::up::{self, Afterwards};
-use crate::operator::backends::{changes, drain, flush, health, plan_command, range};
+use crate::operator::backends::{changes, drain, flush, health, plan_command};
 use crate::operator::connection::backends::Target;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::failure::Failure;
@@ -75,13 +76,16 @@ pub(crate) struct LeavingArgs {
 }
 
 impl LeavingArgs {
-    /// `takes_out`: the command does take them out of service.
-    fn target(&self, takes_out: bool) -> Result<(&AdminOptions, Target<'_>), Failure> {
+    /// `reserve`: what must stay in service. `forced`: the same with `--force`.
+    fn target(
+        &self,
+        reserve: Reserve,
+        forced: Reserve,
+        is_dry_run: bool,
+    ) -> Result<(&AdminOptions, Target<'_>), Failure> {
         let RangeArgs { common, host } = &self.range;
-        Ok((
-            common,
-            range::target(common, host, takes_out && !self.force)?,
-        ))
+        let reserve = if self.force { forced } else { reserve };
+        Ok((common, range::target(common, host, reserve, is_dry_run)?))
     }
 }
 
@@ -171,7 +175,14 @@ impl BackendCommand {
 
 fn set_weight(args: &WeightArgs) -> Done {
     let WeightArgs { planned, weight } = args;
-    let (common, target) = planned.args.target(*weight == 0 && !planned.dry_run)?;
+    let reserve = if *weight == 0 {
+        Reserve::Floor
+    } else {
+        Reserve::None
+    };
+    let (common, target) = planned
+        .args
+        .target(reserve, Reserve::None, planned.dry_run)?;
     if planned.dry_run {
         return plan_command::show(common, &target, &Change::Update(*weight));
     }
@@ -179,7 +190,12 @@ fn set_weight(args: &WeightArgs) -> Done {
 }
 
 fn begin_drain(args: &BackendDrainArgs) -> Done {
-    let (common, target) = args.target.target(!args.cancel && !args.pace.dry_run)?;
+    let (reserve, forced) = if args.cancel {
+        (Reserve::None, Reserve::None)
+    } else {
+        (Reserve::Floor, Reserve::OneBackend)
+    };
+    let (common, target) = args.target.target(reserve, forced, args.pace.dry_run)?;
     if args.pace.dry_run {
         return plan_command::show_moves(common, Some(&target), Some(Change::Update(0)));
     }
@@ -197,7 +213,10 @@ fn begin_drain(args: &BackendDrainArgs) -> Done {
 }
 
 fn disable(args: &DisableArgs) -> Done {
-    let (common, target) = args.planned.args.target(!args.planned.dry_run)?;
+    let (common, target) =
+        args.planned
+            .args
+            .target(Reserve::Floor, Reserve::None, args.planned.dry_run)?;
     match (args.planned.dry_run, args.keep_users) {
         (true, true) => plan_command::show(common, &target, &Change::Down),
         (true, false) => plan_command::show_moves(common, Some(&target), Some(Change::Down)),
@@ -208,7 +227,7 @@ fn disable(args: &DisableArgs) -> Done {
 
 fn enable(args: &EnableArgs) -> Done {
     let RangeArgs { common, host } = &args.planned.args;
-    let target = range::target(common, host, false)?;
+    let target = range::target(common, host, Reserve::None, args.planned.dry_run)?;
     match (args.planned.dry_run, args.hold) {
         (true, _) => plan_command::show(common, &target, &Change::Up),
         (false, true) => up::up(common, &target, Afterwards::Hold),
