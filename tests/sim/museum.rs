@@ -178,7 +178,7 @@ fn rules_of_a_returning_standby() {
         crate::rules_of_pairs::run,
         "S1",
         Bug::DownStandbyUntold,
-        162,
+        304,
     );
 }
 
