@@ -3,14 +3,17 @@
 Homing's own view of its checks tells an event when its fault has lasted long enough. It never excuses any harm.
 """
 
+import re
 import ssl
 import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import Callable
+from pathlib import Path
 
 import crowd
-from hosts import MAIL_MOUNT, Backend, expect, wait_for
+from hosts import MAIL_MOUNT, NAMESPACES, PATH, PATIENCE, Backend, expect, wait_for
 from judge import Event, Page, Whose
 from production import CONFIG, PASSDB, QUIET, TRUST_AS_LOGINS_DO, Site, block
 
@@ -150,6 +153,49 @@ def drained_reboot(site: Site, backend: Backend) -> None:
     backend.boot()
     wait_for("good probes", lambda: not any(row["error"] for row in site.admin.health()))
     site.admin.run(f"homing backend enable {backend.address}")
+
+
+def run_loop(site: Site, loop: str, patch: Callable[[str], None]) -> None:
+    """Runs a loop of the manual. Its `ssh` and `homing` enter the proxies, and its `patch-hosts` calls `patch`."""
+    hosts = "".join(f"{proxy.address}) pid={proxy.init_pid} ;; " for proxy in site.proxies)
+    stubs = {
+        "ssh": f'case $1 in {hosts}esac; shift; nsenter -t "$pid" {NAMESPACES} env PATH={PATH} "$@" </dev/null >&2',
+        "homing": f'exec ssh {site.admin.address} homing "$@"',
+        "patch-hosts": 'echo "$1"; read -r _',
+    }
+    with tempfile.TemporaryDirectory() as folder:
+        for name, text in stubs.items():
+            Path(folder, name).write_text(f"#!/bin/sh\n{text}\n")
+            Path(folder, name).chmod(0o755)
+        loop = loop.replace("timeout 10m", f"timeout {PATIENCE}").replace("sleep 10", "sleep 2")
+        with subprocess.Popen(["sh", "-c", loop], env={"PATH": f"{folder}:{PATH}"}, stdin=subprocess.PIPE,
+                              stdout=subprocess.PIPE, text=True) as shell:
+            for line in shell.stdout:
+                patch(line.strip())
+                print(file=shell.stdin, flush=True)
+        expect(shell.returncode == 0, f"the loop has stopped with status {shell.returncode}")
+
+
+@event(sessions_end=EVERYBODY, users_move=EVERYBODY)
+def patch_night(site: Site, _backend: Backend) -> None:
+    """The manual's loops reboot each backend, as a rack of its own, and restart each proxy."""
+    racks = {f"{backend.address}-{backend.address}": backend for backend in site.backends}
+    proxies = {proxy.address: proxy for proxy in site.proxies}
+
+    def reboot(rack: str) -> None:
+        backend = racks.pop(rack)
+        expect(not backend.users(), f"{backend.address} is rebooted with sessions")
+        backend.crash()
+        outlast_check(site, backend, "imap-143")
+        backend.boot()
+
+    loop = block("docs/operate/maintenance.md", "bash", "for rack in")
+    # The reboot has lasted until the checks noticed it.
+    loop = loop.replace("20m", "5s").replace("sleep 60", "sleep 1")
+    run_loop(site, re.sub("for rack in .*;", f"for rack in {' '.join(racks)};", loop), reboot)
+    loop = block("docs/operate/maintenance.md", "bash", "for proxy in").replace("--wait", "--within 10s --wait")
+    run_loop(site, loop, lambda address: proxies.pop(address).run("systemctl restart homing"))
+    expect(not racks and not proxies, f"the loops have left out {[*racks, *proxies]}")
 
 
 @event(backend=1, sessions_end=EVERYBODY, logins_fail=EVERYBODY, page=Page.MUST)

@@ -13,6 +13,8 @@ from pathlib import Path
 PATIENCE = 150
 SITE_NETWORK = "10.0.0.0/8"
 MAIL_MOUNT = "/srv/mail"
+NAMESPACES = "--mount --pid --net --ipc --uts --cgroup --root --wd"
+PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 FAN_CLOEXEC, FAN_CLASS_CONTENT = 0x1, 0x4
 FAN_MARK_ADD, FAN_MARK_MOUNT = 0x1, 0x10
 FAN_OPEN_PERM = 0x10000
@@ -58,10 +60,10 @@ class Host:
         self.write(name, text.replace(old, new, 1))
 
     def attempt(self, script: str) -> subprocess.CompletedProcess[str]:
-        enter = f"nsenter -t {self.init_pid} --mount --pid --net --ipc --uts --cgroup --root --wd".split()
+        enter = f"nsenter -t {self.init_pid} {NAMESPACES}".split()
         return subprocess.run(
             [*enter, "sh", "-ec", f"cd; {script}"],
-            env={"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root"},
+            env={"PATH": PATH, "HOME": "/root"},
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
