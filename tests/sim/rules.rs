@@ -390,6 +390,12 @@ fn rules_seeds() {
     );
 }
 
+/// The last line of a proxy that has long been fenced says that it serves by the rules that an upgrade brings.
+#[test]
+fn an_old_line_of_an_absent_proxy_permits_no_change() {
+    assert_eq!(run(1476, None, false).violation, None);
+}
+
 #[test]
 fn rules_that_are_not_compared_are_found() {
     let mut violations = (0..100).filter_map(|seed| run_with(seed, None, true, false).violation);

@@ -147,7 +147,7 @@ impl RulesKeeper {
     /// Takes the rules of a reload or an upgrade, whether or not [`RulesKeeper::check_change`] has passed them.
     pub fn configure(&mut self, configured: ConfiguredRules, tier: &mut TierState) {
         let rules = tier.rules_of(&configured, tier.standbys());
-        let mut new = unshared(&changed(&self.own.rules, &rules), &self.peers(tier));
+        let mut new = self.new_rules(&rules, &self.peers(tier));
         // Another proxy may be taking the standby up at this moment, which would give the change an effect.
         let is_other_standby = |rule: &&PlacementRule| {
             let mut old = self.own.rules.iter();
@@ -174,10 +174,17 @@ impl RulesKeeper {
         self.rules_changed(tier);
     }
 
+    /// Those of `rules` that neither this proxy nor another serves by. One that only may hold a lease does not count:
+    /// its line may be from long before it was fenced.
+    fn new_rules(&self, rules: &[PlacementRule], peers: &[Peer]) -> Vec<PlacementRule> {
+        let reached = peers.iter().filter(|peer| peer.contact != Contact::Leased);
+        unshared(&changed(&self.own.rules, rules), reached)
+    }
+
     /// Whether this proxy may take `rules` now. One that does not serve may take any.
     pub fn check_change(&self, rules: &[PlacementRule], tier: &TierState) -> Result<(), Refusal> {
         let peers = self.peers(tier);
-        let new = unshared(&changed(&self.own.rules, rules), &peers);
+        let new = self.new_rules(rules, &peers);
         let Some(first) = new.first().filter(|_| self.own.stance.serves()) else {
             return Ok(());
         };
