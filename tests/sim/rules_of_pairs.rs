@@ -87,10 +87,10 @@ fn pair_rules_seeds() {
 
 /// A proxy is upgraded without the standby while another one enables it. Users are left at a standby that is down. A
 /// tag fails back while its standby is down, or while a proxy drops the setting. A proxy learns its users from one that
-/// waits with another setting.
+/// waits with another setting. All proxies restart in turn during a failback.
 #[test]
 fn rare_races_put_nobody_on_both_sides() {
-    for seed in [57, 146, 23, 396, 739, 828, 1685] {
+    for seed in [57, 146, 23, 396, 739, 828, 1685, 1071] {
         assert_eq!(run(seed, None, false).violation, None, "seed {seed}");
     }
 }

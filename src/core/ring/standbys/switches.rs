@@ -237,6 +237,7 @@ impl Switches {
     /// Notes which proxies have confirmed each switch, and whether any is still waited for.
     pub fn roll_call_is_home(&mut self, outcome: &RollOutcome, renewal: Renewal, mesh: &Mesh) {
         for switch in self.by_tag.values_mut() {
+            switch.barrier.adopt_switch(outcome);
             switch.barrier.roll_call_is_home(outcome, renewal, mesh);
         }
     }
