@@ -3,6 +3,7 @@
 
 use crate::bugs::Bug;
 use crate::failover::{Site, run_site};
+use crate::farm::Response;
 use crate::options::Options;
 use crate::recovery::Service;
 use crate::report::Report;
@@ -64,18 +65,34 @@ impl Site<'_> {
             .services
             .iter()
             .any(|(_, service)| *service == Service::Works);
+        let any_responds = self.any_backend_responds();
         let health = self.threads.at(n)?;
         let found = (
             health.lacking_quorum(now).is_some(),
             health.reaches_no_backend(),
         );
+        // Where a backend serves only some protocols, the votes on it depend on which checks count as a shared failure.
+        let others_reach = any_works || any_responds && found.1;
         let expected = (
             acts && !(sickness.hears_votes() && sickness.is_heard()),
-            acts && sickness == Sickness::NoRoute && any_works,
+            acts && sickness == Sickness::NoRoute && others_reach,
         );
         (found != expected).then(|| Violation {
             name: "R3 status",
             text: format!("[{n}] has {sickness:?}; no quorum, and not ready: {found:?}"),
+        })
+    }
+
+    /// Whether a majority gets a greeting from one backend, by any check that votes.
+    fn any_backend_responds(&self) -> bool {
+        let world = &*self.world;
+        let responds = |n: usize, backend| {
+            let mut voting = self.threads.policy.checks.iter().filter(|it| it.failover);
+            voting.any(|it| world.farm.response(n, backend, it.protocol) == Response::Greeting)
+        };
+        self.services.iter().any(|&(backend, _)| {
+            let reaching = world.sound_proxies().filter(|&n| responds(n, backend));
+            reaching.count() >= world.majority()
         })
     }
 
