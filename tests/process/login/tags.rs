@@ -111,14 +111,21 @@ fn clients_are_offered_what_all_tags_have_also_while_one_is_down() {
         let greeting = Client::connect(ground.imap).1;
         [" IDLE", " SORT", " MOVE"].map(|it| greeting.contains(it))
     };
+    // On a busy machine a backend can miss the first probe.
+    wait_until("both have responded", || {
+        proxy.log().contains("that the 2 backends in service")
+    });
     assert_eq!(offered(), [true, false, false]);
 
-    give(&proxy.site, &["down", &gold.to_string()]);
     let asked_alone = |proxy: &Line| proxy.log().matches("that the 1 backend in service").count();
-    wait_until("the probes know it", || asked_alone(&proxy) == 1);
+    let before = asked_alone(&proxy);
+    give(&proxy.site, &["down", &gold.to_string()]);
+    wait_until("the probes know it", || asked_alone(&proxy) == before + 1);
     assert_eq!(offered(), [true, false, false]);
     proxy.upgrade();
-    wait_until("the new process has asked", || asked_alone(&proxy) == 2);
+    wait_until("the new process has asked", || {
+        asked_alone(&proxy) == before + 2
+    });
     assert_eq!(offered(), [true, false, false]);
 
     give(&proxy.site, &["remove", &gold.to_string()]);
