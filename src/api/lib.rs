@@ -28,6 +28,7 @@
 //! | [`rows`] | the rows of lists |
 //! | [`session_count`] | sessions that a command is about to end |
 //! | [`last_command`] | who changed a backend last |
+//! | [`move_rates`] | how fast the tier can move users |
 //! | [`plan`] | what a change of backends would move |
 //! | [`dump`] | the backends as a file, and the steps back to it |
 //! | [`in_service`] | which tags have a backend for new users |

@@ -769,6 +769,20 @@ mod tests {
     }
 
     #[test]
+    fn the_form_of_paced_flushes_stays() {
+        let golden = include_bytes!("../../tests/golden/takeover/paced-flushes.section");
+        let paces = vec![FlushPace {
+            ticket: 7,
+            rate: NonZeroU32::new(20).unwrap(),
+            has_own_limit: true,
+        }];
+        let mut written = Secret::default();
+        write(&paces, &mut written);
+        assert_eq!(**written, *golden);
+        assert_eq!(sections(golden).next().unwrap().read(), Some(paces));
+    }
+
+    #[test]
     fn the_form_of_records_stays() {
         let golden = include_bytes!("../../tests/golden/takeover/records.section");
         let record = |key: &str, stamp, value| crate::ring::RecordLine {

@@ -58,3 +58,13 @@ fn a_file_with_stamps_opens_whole_and_is_written_as_it_was() {
     assert_eq!(saved.head.listed.as_ref().map(Vec::len), Some(1));
     assert_eq!(encode(&saved), std::fs::read(&file).unwrap());
 }
+
+#[test]
+fn a_file_with_a_paced_drain_opens_whole_and_is_written_as_it_was() {
+    let file = golden("paced-drain.state");
+    let saved = read(&file).unwrap();
+    let drains = saved.drains.iter();
+    let drains = Vec::from_iter(drains.map(|it| (it.weight, it.rate, it.is_paced)));
+    assert_eq!(drains, [(Some(70), 1, true)]);
+    assert_eq!(encode(&saved), std::fs::read(&file).unwrap());
+}
