@@ -23,6 +23,7 @@ use homing_cluster::ring_tls::Certificates;
 use homing_cluster::user_map::UserMapLoader;
 use homing_dovecot::lookup_service::{LookupService, check_auth_paths};
 use homing_dovecot::sessions;
+use homing_mail::name::AliasLoss;
 use homing_os::{privileges, random, sandbox};
 use homing_proxy::MailProxy;
 use homing_proxy::config::{ProxyFiles, ServiceBuilder};
@@ -31,6 +32,7 @@ use homing_settings::network::SystemNetwork;
 use homing_settings::{
     self as settings, Config, ListenAddress, ListenerKind, SharedConfig, Sockets, table,
 };
+use homing_user_table::UserTable;
 
 /// The command line wins.
 pub(super) fn override_cores(settings: &mut Config, cores: Option<u16>) {
@@ -140,6 +142,12 @@ pub(super) fn direct(
         driver.restore(lease_end, &restored.records, commands, has_left);
         driver.restore_rules(&restored.ring.rules);
     }
+    let apply = Rc::new(apply(
+        level,
+        Arc::clone(&http),
+        Arc::clone(lookups.user_table()),
+        adjust,
+    ));
     let control = Control {
         origin,
         lookups,
@@ -150,14 +158,14 @@ pub(super) fn direct(
         saved: kept.saved,
         marks: kept.marks,
         state: kept.setup,
-        http: Arc::clone(&http),
+        http,
         health_port: health.map(|address| address.port()),
         certificates,
         mail,
         names: ring::names(&settings),
         reload: Reload {
             read,
-            apply: Rc::new(apply(level, http, adjust)),
+            apply,
             secrets,
         },
     };
@@ -265,6 +273,7 @@ pub(super) fn read_again(args: &RunOptions, sockets: Sockets) -> ReadAgain {
 fn apply(
     level: Level,
     http: Arc<ArcSwap<http_io::HttpCredentials>>,
+    user_table: Arc<UserTable>,
     adjust: impl Fn(&mut Config),
 ) -> impl Fn(Read, &Config) -> Result<Reloaded, Vec<String>> {
     move |read, current| {
@@ -287,6 +296,7 @@ fn apply(
         let served = usable(http::config(&new), "the files of http_*")?;
         let proxy_files = ProxyFiles::read(&new)
             .map_err(|error| logged(vec![format!("{error}; nothing was changed")]))?;
+        let alias_loss = alias_loss(&user_table, &new, &proxy_files)?;
         for change in &changes {
             match change.reload {
                 table::Reload::Live => tracing::info!("reload: {change}"),
@@ -299,12 +309,33 @@ fn apply(
             .map_err(|error| logged(vec![format!("reload: {error}; nothing was changed")]))?;
         level.set(&new.log_level);
         http.store(Arc::new(served));
+        let mut changes = Vec::from_iter(changes.iter().map(ToString::to_string));
+        if let Some(loss) = alias_loss {
+            tracing::warn!("reload: {loss}");
+            changes.push(loss.to_string());
+        }
         Ok(Reloaded {
             config: Arc::new(new),
             certificates,
             proxy_files,
-            changes: changes.iter().map(ToString::to_string).collect(),
+            changes,
         })
+    }
+}
+
+/// Rejects an alias file that has lost all its aliases, and returns a smaller loss.
+fn alias_loss(
+    user_table: &UserTable,
+    new: &Config,
+    files: &ProxyFiles,
+) -> Result<Option<AliasLoss>, Vec<String>> {
+    let in_force = user_table.homes.former_names();
+    let loss = AliasLoss::between(&in_force.rules().aliases, &files.names.aliases);
+    match loss.filter(|_| new.username_alias_file.is_some()) {
+        Some(loss @ AliasLoss::All { .. }) => {
+            Err(logged(vec![format!("reload: {loss}; nothing was changed")]))
+        }
+        loss => Ok(loss),
     }
 }
 

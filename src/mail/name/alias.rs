@@ -175,6 +175,11 @@ impl Aliases {
         &self.ignored
     }
 
+    /// How many lines have an effect.
+    pub fn len(&self) -> usize {
+        self.targets.len()
+    }
+
     /// Whether there is none.
     pub fn is_empty(&self) -> bool {
         self.targets.is_empty()

@@ -94,6 +94,10 @@ impl AliasTable {
         self.iter().map(|alias| (alias.name, alias.target))
     }
 
+    pub fn len(&self) -> usize {
+        self.spans.len()
+    }
+
     pub fn is_empty(&self) -> bool {
         self.spans.is_empty()
     }

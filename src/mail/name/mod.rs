@@ -7,6 +7,7 @@ use crate::sasl::Credentials;
 use crate::text::without_blanks;
 
 mod alias;
+mod alias_loss;
 mod alias_table;
 #[cfg(test)]
 mod backend_tests;
@@ -14,6 +15,7 @@ mod history;
 mod idn;
 
 pub use alias::{AliasLineFault, Aliases};
+pub use alias_loss::AliasLoss;
 pub use history::DomainHistory;
 pub use idn::{home_key, other_spellings};
 

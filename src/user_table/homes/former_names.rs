@@ -63,7 +63,8 @@ impl FormerNames {
         names
     }
 
-    pub(super) fn rules(&self) -> &Rules {
+    /// The rules for names that are in force.
+    pub fn rules(&self) -> &Rules {
         &self.rules
     }
 

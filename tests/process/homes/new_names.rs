@@ -139,7 +139,7 @@ fn nobody_fails_after_the_recipe_of_the_manual_or_when_the_alias_is_undone() {
     assert_eq!(users.map(|user| tier.home(user)), [Some(NEW); 3]);
     assert_eq!(tier.home("late@x"), None);
 
-    write_aliases(&tier, "");
+    write_aliases(&tier, "sales@z ann@z\n");
     reload(&tier);
     assert_eq!(
         [tier.home("late@x"), tier.home("late@y")],
@@ -166,7 +166,7 @@ fn a_removed_alias_of_a_domain_lifts_nothing() {
     reload(&tier);
     tier.expect(&["user", "home", "ann@x", "new"], 0, "");
     tier.expect(&["user", "suspend", "ben@x"], 0, "");
-    write_aliases(&tier, "");
+    write_aliases(&tier, "sales@z ann@z\n");
     let displaced = "ann@x has a home record under its former name ann@y";
     wait_until("the check names it", || {
         run_script(&tier, "homing check /etc/homing/homing.toml").contains(displaced)

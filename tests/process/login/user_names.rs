@@ -6,6 +6,7 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use homing_kit::base64::base64;
+use homing_kit::tier::Tier;
 
 use crate::process::rig::stage::{Stage, list, lone, open_to_all, order};
 use homing_kit::standalone::client::Client;
@@ -181,4 +182,29 @@ fn master_logins_can_be_switched_off() {
         users.sort_unstable();
         assert_eq!(users, listed);
     }
+}
+
+#[test]
+fn a_reload_rejects_an_emptied_alias_file_and_warns_of_a_cut_one() {
+    let aliases = |count| String::from_iter((0..count).map(|number| format!("role{number} ann\n")));
+    let tier = Tier::builder()
+        .imap_backends(2)
+        .imap()
+        .set_file("username_alias_file", "aliases", &aliases(200))
+        .start();
+    let file = tier.proxies[0].site.path("aliases");
+    let mailbox_of_role = || tier.answer(0, &["user", "show", "role0"]);
+
+    fs::write(&file, "# exported\n").unwrap();
+    tier.expect(&["reload"], 78, "has no alias, in place of 200");
+    assert!(mailbox_of_role().contains("ann"));
+
+    fs::write(&file, aliases(99)).unwrap();
+    tier.expect(&["reload"], 0, "has only 99 of 200 aliases left");
+
+    let config = tier.proxies[0].site.config();
+    let text = fs::read_to_string(&config).unwrap();
+    fs::write(config, text.replace("username_alias_file", "#")).unwrap();
+    tier.expect(&["reload"], 0, "username_alias_file");
+    assert!(!mailbox_of_role().contains("ann"));
 }
