@@ -3,6 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use homing_wire::words::shell_arguments;
+
 /// Asks this proxy's `user_map` for a user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -110,7 +112,8 @@ impl UserTag {
         let home = name(self.tag.as_deref().unwrap_or_default());
         self.problem().or(Some(format!(
             "the home of {user} is the tag {home}, and this backend has the tag {other}. A move copies no mail: use \
-             `homing user migrate {user} {other}`"
+             `homing user migrate {}`",
+            shell_arguments(&[user, &other])
         )))
     }
 }
@@ -133,4 +136,23 @@ fn only_an_auth_service_puts_a_user_under_another_tag() {
     assert!(ann.problem().is_some());
     ann.has_map = false;
     assert_eq!(ann.refuses_move(b"new", false), None);
+}
+
+#[test]
+fn the_remedy_for_a_refused_move_is_quoted_for_a_shell() {
+    for (user, tag, arguments) in [
+        ("ann@x", "", "ann@x -"),
+        ("o'neil;id", "new", r"'o'\''neil;id' new"),
+        ("--all", "new", "-- --all new"),
+    ] {
+        let home = UserTag {
+            user: user.to_owned(),
+            tag: Some("old".to_owned()),
+            has_map: true,
+            ..UserTag::default()
+        };
+        let refusal = home.refuses_move(tag.as_bytes(), false).unwrap();
+        let command = format!("`homing user migrate {arguments}`");
+        assert!(refusal.ends_with(&command), "{refusal}");
+    }
 }

@@ -36,6 +36,17 @@ pub fn shell_word(text: &str) -> String {
     shell_quoted(text)
 }
 
+/// The arguments of a command, each as [`shell_word`]. `--` comes first if one would be taken for an option.
+pub fn shell_arguments(arguments: &[&str]) -> String {
+    let is_like_option = |word: &&str| word.len() > 1 && word.starts_with('-');
+    let end_of_options = arguments
+        .iter()
+        .any(is_like_option)
+        .then(|| "--".to_owned());
+    let words = arguments.iter().map(|word| shell_word(word));
+    Vec::from_iter(end_of_options.into_iter().chain(words)).join(" ")
+}
+
 /// An age in one unit: `90 s`, `15 min`, `3 hours`.
 pub fn rough_duration(seconds: u64) -> String {
     match seconds {
