@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::process::{Command, Stdio};
 use std::thread;
@@ -10,7 +10,9 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use homing_kit::authority::Authority;
 use homing_kit::e2e::config::Ports;
-use homing_kit::e2e::{self, Dovecot, HOMING, LoginMode, PATIENCE, Relay, Version, wait_until};
+use homing_kit::e2e::{
+    self, Dovecot, HOMING, LoginMode, PATIENCE, PostfixInstance, Relay, Version, wait_until,
+};
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::homing::run;
 use homing_kit::tier::{Builder, LMTP_PORT, Tier};
@@ -204,6 +206,41 @@ fn a_login_fails_without_its_storage_or_its_relay() {
             status == 78 && !said.contains(&format!("ok: {protocol}")),
             "{said}"
         );
+    }
+}
+
+#[test]
+fn a_postfix_that_refuses_all_mail_fails_the_check_and_a_policy_does_not() {
+    let cases = [
+        ("permit", 0, "ok: submission"),
+        ("reject", 78, "MAIL or RCPT fails at backend"),
+        ("$greylisting", 0, "rejects the recipient: 450"),
+        ("$quota", 0, "rejects the recipient: 552"),
+    ];
+    let tier = site(&[Version::V23], |text| {
+        text + "submission_relay_port = 2525\n"
+    })
+    .start();
+    for (number, (restriction, expected, text)) in cases.into_iter().enumerate() {
+        let settings = format!(
+            "relay_domains = example.org\nsmtpd_relay_restrictions = reject_unauth_destination\n\
+             greylisting = check_recipient_access static:{{450 4.2.0 Greylisted}}\n\
+             quota = check_recipient_access static:{{552 5.2.2 Mailbox is full}}\n\
+             smtpd_recipient_restrictions = {restriction}\n"
+        );
+        let smtpd = (SocketAddr::from((Ipv4Addr::LOCALHOST, 2525)), "");
+        let postfix =
+            PostfixInstance::start(&tier.site, &format!("mta{number}"), &settings, &[smtpd]);
+        let (status, said) = check(&tier, &tier.site.password, &[]);
+        assert!(status == expected && said.contains(text), "{said}");
+        assert!(!postfix.log().contains("message-id="));
+        if expected != 0 {
+            assert_eq!(check_as(&tier, "ben", &tier.site.password, &[]).0, 0);
+        }
+        drop(postfix);
+        wait_until("Postfix has ended", PATIENCE, || {
+            TcpStream::connect(smtpd.0).is_err()
+        });
     }
 }
 

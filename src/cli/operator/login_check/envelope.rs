@@ -1,4 +1,4 @@
-//! The envelope of a mail that is never sent: MAIL by submission, and RCPT by LMTP.
+//! The envelope of a mail that is never sent: MAIL and RCPT, by submission and by LMTP.
 
 use super::connection::{Connection, MailError};
 use homing_mail::{Refusal, SmtpReply};
@@ -26,6 +26,16 @@ pub(super) fn try_sender(
     judge(response.last, is_sender_policy)
 }
 
+/// Sends RCPT for the user's own address, after an accepted MAIL. Postfix applies its restrictions only now. Returns a
+/// policy's rejection.
+pub(super) fn try_own_address(
+    connection: &mut Connection,
+    address: &str,
+) -> Result<Option<String>, MailError> {
+    let response = connection.ask(&format!("RCPT TO:<{address}>"), is_last)?;
+    judge(response.last, is_relay_policy)
+}
+
 /// Goes from LMTP's greeting to RCPT, and quits. Returns a policy's rejection.
 pub(super) fn try_recipient(
     mut connection: Connection,
@@ -48,6 +58,19 @@ fn is_last(line: &str) -> bool {
 fn is_sender_policy(reply: SmtpReply<'_>) -> bool {
     matches!(reply.code, b"450" | b"504" | b"550" | b"553" | b"554")
         && !matches!(reply.enhanced().0, [_, b'.', b'3' | b'4', ..])
+}
+
+/// Whether a relay rejects this envelope, and not all mail: for greylisting, a quota, a login that is no address of the
+/// site, or the test's client address, which has no name in DNS. "Access denied" is 454 or 554 with X.7.1.
+fn is_relay_policy(reply: SmtpReply<'_>) -> bool {
+    match reply.enhanced().0 {
+        [_, b'.', b'3' | b'4', ..] => false,
+        [_, b'.', b'1' | b'2', ..] | b"5.7.25" => true,
+        _ => matches!(
+            reply.code,
+            b"450" | b"451" | b"452" | b"504" | b"552" | b"553"
+        ),
+    }
 }
 
 /// A full or disabled mailbox, or X.7.Y (RFC 3463). Dovecot's 4.2.0 is an internal error.
@@ -83,6 +106,25 @@ mod tests {
             "a> SIZE=1 <b@example.org",
         ] {
             assert!(!is_address(login), "{login}");
+        }
+    }
+
+    #[test]
+    fn a_relay_that_refuses_all_mail_differs_from_a_policy() {
+        for (line, passes) in [
+            ("554 5.7.1 Relay access denied", false),
+            ("454 4.7.1 Relay access denied", false),
+            ("451 4.3.5 Server configuration problem", false),
+            ("530 5.7.0 Must issue a STARTTLS command first", false),
+            ("450 4.2.0 Greylisted", true),
+            ("451 4.7.1 Greylisting in action", true),
+            ("554 5.2.2 Quota exceeded", true),
+            ("550 5.1.1 User unknown", true),
+            ("553 5.7.1 Sender address rejected: not owned by user", true),
+            ("550 5.7.25 cannot find your hostname", true),
+        ] {
+            let judged = judge(line.to_owned(), is_relay_policy);
+            assert_eq!(judged.is_ok(), passes, "{line}");
         }
     }
 

@@ -18,6 +18,7 @@ use homing_mail::sasl::Credentials;
 use homing_mail::{Protocol, Refusal};
 use homing_wire::admin::MailSessionRow;
 use homing_wire::identity::BackendId;
+use homing_wire::words::shell_arguments;
 
 /// How often the proxy is asked for a session that it has just accepted.
 const SESSION_LOOKUPS: usize = 20;
@@ -139,7 +140,8 @@ impl<'a> Logins<'a> {
         };
         let mut text = format!("{what}{}: {error}", at_backend(expected));
         if matches!(error, MailError::Refused(..)) {
-            text += &format!(". `homing user show {user}` has the cause");
+            let name = shell_arguments(&[user]);
+            text += &format!(". `homing user show {name}` has the cause");
         }
         (Verdict::of_error(error), text)
     }
@@ -165,7 +167,7 @@ impl<'a> Logins<'a> {
             Err(MailError::Timeout) => return Ok(Err(MailError::Timeout)),
             Err(error) => {
                 let what = match listener.protocol {
-                    Protocol::Submission => "MAIL fails",
+                    Protocol::Submission => "MAIL or RCPT fails",
                     _ => "INBOX cannot be opened",
                 };
                 return Ok(Err(MailError::Broken(format!(
@@ -178,9 +180,9 @@ impl<'a> Logins<'a> {
         if let Some(uid_validity) = seen.uid_validity {
             self.uid_validities.entry(backend).or_insert(uid_validity);
         }
-        if let Some(response) = seen.policy {
+        if let Some((what, response)) = seen.policy {
             note(&format!(
-                "{listener}: a policy at backend {backend} rejects the sender: {response}"
+                "{listener}: a policy at backend {backend} rejects the {what}: {response}"
             ))?;
         }
         Ok(Ok(backend))

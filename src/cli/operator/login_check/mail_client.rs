@@ -21,8 +21,8 @@ pub(super) struct Observations {
     pub has_shared_namespace: bool,
     /// The UIDVALIDITY of INBOX.
     pub uid_validity: Option<u32>,
-    /// The response by which a policy has rejected the sender.
-    pub policy: Option<String>,
+    /// What a policy has rejected, and its response.
+    pub policy: Option<(&'static str, String)>,
 }
 
 /// Logs in. `client`: the address under which the proxy knows this connection.
@@ -107,7 +107,14 @@ pub(super) fn use_session(
                 return Err(MailError::Refused(Refusal::Broken, status));
             }
         }
-        Protocol::Submission => seen.policy = envelope::try_sender(connection, user)?,
+        Protocol::Submission => {
+            let of_sender = envelope::try_sender(connection, user)?;
+            seen.policy = of_sender.map(|response| ("sender", response));
+            if seen.policy.is_none() && envelope::is_address(user) {
+                let of_recipient = envelope::try_own_address(connection, user)?;
+                seen.policy = of_recipient.map(|response| ("recipient", response));
+            }
+        }
         Protocol::ManageSieve => {}
     }
     Ok(seen)
