@@ -13,11 +13,12 @@ use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::ParsedCertificate;
 
-/// Where Debian, Red Hat and SUSE keep the CAs that the system trusts.
-const ROOT_BUNDLES: [&str; 3] = [
-    "/etc/ssl/certs/ca-certificates.crt",
-    "/etc/pki/tls/certs/ca-bundle.crt",
-    "/etc/ssl/ca-bundle.pem",
+/// Where Debian, Red Hat, Fedora and SUSE keep the CAs that the system trusts.
+const ROOT_BUNDLES: [&str; 4] = [
+    "etc/ssl/certs/ca-certificates.crt",
+    "etc/pki/tls/certs/ca-bundle.crt",
+    "etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
+    "etc/ssl/ca-bundle.pem",
 ];
 
 pub(crate) struct Roots {
@@ -28,8 +29,12 @@ pub(crate) struct Roots {
 impl Roots {
     /// Reads files, so it is not for a thread in the sandbox.
     pub fn of_system() -> Roots {
-        let bundles = ROOT_BUNDLES.map(Path::new).into_iter();
-        Roots::new(bundles.flat_map(trust::certificates).flatten().collect())
+        Roots::below(Path::new("/"))
+    }
+
+    fn below(root: &Path) -> Roots {
+        let read = |bundle: &&str| trust::certificates(&root.join(bundle));
+        Roots::new(ROOT_BUNDLES.iter().flat_map(read).flatten().collect())
     }
 
     pub fn none() -> Roots {
@@ -67,4 +72,15 @@ impl Roots {
             .is_ok()
         })
     }
+}
+
+#[test]
+fn the_roots_are_found_where_fedora_keeps_them() {
+    let root = tempfile::tempdir().unwrap();
+    assert!(Roots::below(root.path()).store.is_empty());
+    let directory = root.path().join("etc/pki/ca-trust/extracted/pem");
+    std::fs::create_dir_all(&directory).unwrap();
+    let bundle = include_str!("../../../tests/golden/state/state.pem");
+    std::fs::write(directory.join("tls-ca-bundle.pem"), bundle).unwrap();
+    assert_eq!(Roots::below(root.path()).store.len(), 1);
 }
