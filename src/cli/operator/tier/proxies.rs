@@ -8,7 +8,7 @@ use crate::operator::display::output::{self, Table, safe};
 use crate::operator::failure::Outcome;
 use crate::operator::{Done, connect};
 use homing_api::tier::{CertificateRow, ProxyState, TierReport};
-use homing_api::verdict::Verdict;
+use homing_api::verdict::{Answer, Verdict};
 use homing_os::clock;
 use homing_wire::name_text::Named;
 use homing_wire::words::first_few;
@@ -35,10 +35,10 @@ pub(crate) fn list(options: &TierOptions) -> Done {
             .wide(options.common.wide)
             .render(output::terminal()),
     )?;
-    // Scripts get each proxy's own answer. People would read it as a second verdict.
-    let has_own_answers = verdict.is_none() || output::terminal().is_none();
-    let own_answers = trouble_lines(&tier).filter(|_| has_own_answers);
-    for line in unreachable_lines(&tier).chain(own_answers) {
+    // Scripts get a line for each proxy in trouble. People would read it as a second verdict.
+    let has_answers = verdict.is_none() || output::terminal().is_none();
+    let answers = trouble_lines(&tier, verdict.as_ref()).filter(|_| has_answers);
+    for line in unreachable_lines(&tier).chain(answers) {
         output::print(&format!(
             "{}\n",
             output::folded(&line, 0, output::terminal())
@@ -55,16 +55,20 @@ pub(super) fn unreachable_lines(tier: &TierReport) -> impl Iterator<Item = Strin
         .map(|silent| format!("Proxy {}: {}.", safe(&silent.proxy), silence_text(silent)))
 }
 
-fn trouble_lines(tier: &TierReport) -> impl Iterator<Item = String> {
-    let troubled = tier
-        .proxies
-        .iter()
-        .filter(|proxy| proxy.state.summary != "Yes");
-    troubled.map(|proxy| {
+/// A line for each proxy that finds something wrong. A proxy knows only its own view, so the verdict's answer counts
+/// where there is one.
+fn trouble_lines(tier: &TierReport, verdict: Option<&Verdict>) -> impl Iterator<Item = String> {
+    let is_well = verdict.is_some_and(|verdict| verdict.answer == Answer::Yes);
+    let troubled =
+        (tier.proxies.iter()).filter(move |proxy| !is_well && proxy.state.summary != "Yes");
+    troubled.map(move |proxy| {
+        let answer = match verdict {
+            Some(verdict) => verdict.summary.clone(),
+            None => legacy::reworded(&proxy.state.summary),
+        };
         safe(&format!(
-            "Can everybody log in at {}? {}",
-            proxy.proxy,
-            legacy::reworded(&proxy.state.summary)
+            "Can everybody log in at {}? {answer}",
+            proxy.proxy
         ))
     })
 }

@@ -155,6 +155,10 @@ fn check_pipe(tier: &Tier<Dovecot>, expected: &Expected) -> Checked {
         _ => expected.is_answered_in(&errors),
     };
     require(is_right, "standard error", errors)?;
+    let proxies = tier.run(0, &["proxy", "list"]).1;
+    let mut answers = proxies.lines().filter_map(|line| line.split_once("? "));
+    let is_right = answers.all(|(_, answer)| expected.begins(answer));
+    require(is_right, "proxy list", &proxies)?;
     let (_, json, _) = tier.run(0, &["status", "--json"]);
     let rows: Vec<Value> = serde_json::from_str(&json).unwrap();
     let faulty = rows.iter().filter(|row| row["condition"].is_object());
