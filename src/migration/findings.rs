@@ -9,6 +9,7 @@ use homing_wire::words::first_few;
 
 use super::CopyError;
 use super::account::{Compilation, View, both};
+use super::sieve;
 use crate::inventory::doveadm::Detail;
 use crate::inventory::{Comparison, Correction, Difference, Properties, Property};
 
@@ -34,6 +35,9 @@ const OLD_NAMES: &str =
 const SCRIPT_FILE: &str = "the text of an active Sieve script that is a plain file (dsync keeps the newer one), and whether it compiles";
 const UNTRIED_SCRIPT: &str =
     "whether the active Sieve script compiles (the new backend has not let Homing try it)";
+/// `--accept messages` would migrate the user without the folder's mail.
+const WHOLE_FOLDER: &str = "A whole folder is missing: remove the cause, or leave out a folder that links to \
+    another with --exclude";
 /// Most folders that a status names for accepted differences, since users create folders.
 const MAX_ACCEPTED: usize = 1000;
 
@@ -90,6 +94,7 @@ impl Findings {
         // An operator's command may have converted the scripts on purpose.
         let may_correct = |correction: &Correction| match correction.difference.kind {
             Uidls => false,
+            Sieve if sieve::is_left_by_probe(correction, &found) => true,
             kind => kind == Subscriptions || method != CopyMethod::Command,
         };
         let all = comparison.corrections(&wanted, &found).into_iter();
@@ -117,7 +122,7 @@ impl Findings {
         if self.has_tried_script || text.is_empty() {
             return Ok(());
         }
-        match target.compile(text)? {
+        match sieve::compile(target, name, text)? {
             Compilation::Succeeded => {}
             Compilation::Rejected(why) => {
                 let text = format!(
@@ -237,10 +242,13 @@ impl Findings {
         if !texts.is_empty() {
             let needed = BTreeSet::from_iter(kinds.iter().chain(&request.accept));
             let names = Vec::from_iter(needed.iter().map(|kind| kind.name()));
+            let remedy = match self.unaccepted(request).any(|it| it.lacks_whole_folder) {
+                true => WHOLE_FOLDER.to_owned(),
+                false => format!("Remove the cause, or use --accept {}", names.join(",")),
+            };
             return Err(CopyError::Failed(format!(
-                "the copy differs: {}. Remove the cause, or use --accept {}",
-                first_few(&texts, "; "),
-                names.join(",")
+                "the copy differs: {}. {remedy}",
+                first_few(&texts, "; ")
             )));
         }
         let unseen = PROPERTIES

@@ -9,6 +9,7 @@
 //! | `first_passes` | what the first pass leaves for the last one |
 //! | `mirror` | the command by which the target copies |
 //! | `findings` | compares, corrects, and gives the verdict |
+//! | `sieve` | whether the new backend compiles the active script |
 //! | `sharing` | with whom the user shares folders |
 //! | `account` | reads what the user has at a backend |
 //! | `backends`, `login`, `connection` | how the backends are reached |
@@ -36,6 +37,7 @@ pub mod mailbox_client;
 mod mirror;
 mod privacy;
 mod sharing;
+mod sieve;
 mod steps;
 mod transfer;
 

@@ -22,6 +22,8 @@ pub struct Difference {
     pub folder: Option<FolderId>,
     /// The folder of the copy, in UTF-8, if it must be emptied first. dsync corrects only flags of a message.
     pub damaged: Option<String>,
+    /// The copy has none of the folder's messages.
+    pub lacks_whole_folder: bool,
 }
 
 impl Difference {
@@ -34,6 +36,7 @@ impl Difference {
             count: 1,
             folder: None,
             damaged: None,
+            lacks_whole_folder: false,
         }
     }
 
@@ -256,7 +259,10 @@ impl<'a> Comparison<'a> {
             Difference::of_messages(kind, folder.count, what.to_owned()).within(inventory, folder)
         };
         for folder in &self.missing {
-            all.push(unpaired(self.original, folder, "it is missing"));
+            all.push(Difference {
+                lacks_whole_folder: !folder.is_empty(),
+                ..unpaired(self.original, folder, "it is missing")
+            });
         }
         for folder in self.surplus.iter().filter(|folder| !folder.is_unused()) {
             all.push(unpaired(self.copy, folder, "only the copy has it"));
@@ -350,11 +356,10 @@ impl Folder {
         );
         if is != was {
             let what = format!("the number of messages is {is}, not {was}");
-            all.push(Difference::of_messages(
-                DifferenceKind::Messages,
-                is.abs_diff(was),
-                what,
-            ));
+            all.push(Difference {
+                lacks_whole_folder: is == 0,
+                ..Difference::of_messages(DifferenceKind::Messages, is.abs_diff(was), what)
+            });
         }
         for field in &FIELDS {
             if !is_renumbered {

@@ -178,6 +178,31 @@ def links(stack: ExitStack) -> None:
     site.expect(75, "never had (folder Job: 1 message)", BEN)
 
 
+def linked_inbox(stack: ExitStack) -> None:
+    """A folder is a link to the INBOX. No remedy may leave the mailbox empty."""
+    site = Site(stack, V23, V24)
+    (site.old.home(ANN) / "maildir/.Posteingang").symlink_to(".")
+    run = site.expect(75, "leave out a folder that links to another with --exclude", ANN)
+    assert "--accept" not in run.output, run
+    site.expect(0, "migrated", ANN, "--exclude", "Posteingang")
+    assert site.new.doveadm("mailbox", "status", "-u", ANN, "messages", "INBOX").split() == ["INBOX", "messages=1"]
+
+
+def global_include(stack: ExitStack) -> None:
+    """The new backend lacks a script of the site that a user includes. An upload would only warn of that."""
+    (scripts := make_directory(DIRECTORY / "scripts")).chmod(0o777)
+    site_scripts = section("sieve_script site", "type = global", f"path = {scripts}")
+    site = Site(stack, V23, replace(V24, more=site_scripts))
+    (site.old.home(ANN) / "sieve/main.sieve").write_text('require "include";\r\ninclude :global "spam";\r\n')
+    site.expect(75, "Sieve script main: the new backend cannot compile it", ANN)
+    assert site.new.doveadm("sieve", "list", "-u", ANN).split() == ["main", "ACTIVE"]
+    (scripts / "spam.sieve").write_text("keep;\n")
+    # What a crash during the test leaves.
+    with Sieve(site.new.login(ANN)) as sieve:
+        sieve.put("homing-probe-5f1c9a7e", b"keep;\r\n", is_active=True)
+    site.migrates(ANN)
+
+
 def lost_source(stack: ExitStack) -> None:
     """The old backend loses a mailbox after the first pass. The last one must not delete the only copy."""
     actions = stack.enter_context(relay(NEW, DOVEADM_PORT, PORT_BEHIND_RELAY))
@@ -351,7 +376,8 @@ def tls(stack: ExitStack) -> None:
     site.judge(ANN, site.new)
 
 
-BY_DSYNC = (selection, used_inbox, names, separator, script_file, links, lost_source, virtual_folder, group, pair)
+BY_DSYNC = (selection, used_inbox, names, separator, script_file, links, linked_inbox, global_include, lost_source,
+            virtual_folder, group, pair)
 WITH_LOGINS = (stock_settings, mbox, public_name, uidl_format, own_command, wrong_view, unlisted, tls)
 CASES: dict[str, Callable[[ExitStack], None]] = {case.__name__: case for case in (*BY_DSYNC, *WITH_LOGINS)}
 
