@@ -398,6 +398,13 @@ fn a_list_goes_on_after_a_failure_stops_after_many_and_its_names_stay_text() {
     // Untried users come first, and still stop the run. Earlier failures do not.
     tier.expect(&words, 75, "100 users: 3 failed, 97 not started");
     assert!(tier.read("migration-failures.txt").ends_with("user5@x\n"));
+    let failures = tier.read("migration-failures.txt").replace('\n', "\r\n");
+    let utf16 = format!("\u{feff}{failures}")
+        .encode_utf16()
+        .flat_map(u16::to_le_bytes)
+        .collect::<Vec<_>>();
+    fs::write(tier.path("list"), utf16).unwrap();
+    tier.expect(&words, 75, "7 users: 7 failed");
     let few: String = (2..7)
         .map(|number| format!("user{number}@x new\n"))
         .collect();

@@ -1,15 +1,19 @@
 //! The users who have failed in earlier runs. They come last, so that a repeated run reaches the others.
 //!
 //! The file has a line for each failure: the new tag, a TAB, and the mailbox. Runs only append to it, so several may share
-//! it. It decides nothing about mail, so a run goes on without it.
+//! it. It decides nothing about mail, so a run goes on without it. `--from` reads it too, perhaps after an editor
+//! has saved it.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
+use std::mem::take;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use homing_mail::name::home_key;
+use homing_wire::text;
 use nix::fcntl::OFlag;
 
 use super::MigrateArgs;
@@ -24,6 +28,8 @@ pub(super) struct FailureLog {
     path: Option<PathBuf>,
     /// The last position of each line at the start of the run.
     earlier: BTreeMap<Vec<u8>, usize>,
+    /// An editor has left the last line without its end.
+    lacks_line_end: bool,
 }
 
 impl FailureLog {
@@ -44,15 +50,21 @@ impl FailureLog {
         let mut text = Vec::new();
         let result = open(&path, OpenOptions::new().read(true))
             .and_then(|mut file| file.read_to_end(&mut text));
-        let lines = text.split_inclusive(|byte| *byte == b'\n');
+        let lines = text::utf8(&text).unwrap_or_default();
+        let lines = lines.split(|byte| *byte == b'\n');
+        let lines = lines.map(|line| line.strip_suffix(b"\r").unwrap_or(line));
         let mut log = FailureLog {
             path: Some(path),
             earlier: lines.map(Vec::from).zip(0..).collect(),
+            lacks_line_end: text.last().is_some_and(|byte| *byte != b'\n'),
         };
-        if let Err(error) = result
-            && error.kind() != io::ErrorKind::NotFound
-        {
-            log.abandon(&error);
+        match result {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => log.abandon(&error),
+            // An appended line would make the file unreadable.
+            _ if text::is_utf16(&text) => {
+                log.abandon(&"it is UTF-16, so new failures are not added")
+            }
+            _ => {}
         }
         log
     }
@@ -68,12 +80,18 @@ impl FailureLog {
             return;
         };
         let file = open(path, OpenOptions::new().append(true).create(true));
-        if let Err(error) = file.and_then(|mut file| file.write_all(&line(mailbox, tag))) {
+        let start: &[u8] = if take(&mut self.lacks_line_end) {
+            b"\n"
+        } else {
+            b""
+        };
+        let line = [start, &line(mailbox, tag), b"\n"].concat();
+        if let Err(error) = file.and_then(|mut file| file.write_all(&line)) {
             self.abandon(&error);
         }
     }
 
-    fn abandon(&mut self, error: &io::Error) {
+    fn abandon(&mut self, error: &dyn Display) {
         if let Some(path) = self.path.take() {
             eprintln!(
                 "homing: {}: {error}. Users who have failed before may stop a repeated run: use --report with a file \
@@ -93,5 +111,16 @@ fn open(path: &Path, options: &mut OpenOptions) -> io::Result<File> {
 }
 
 fn line(mailbox: &str, tag: &str) -> Vec<u8> {
-    [tag.as_bytes(), b"\t", &home_key(mailbox.as_bytes()), b"\n"].concat()
+    [tag.as_bytes(), b"\t", &home_key(mailbox.as_bytes())].concat()
+}
+
+#[test]
+fn a_file_that_an_editor_has_saved_still_counts() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join(FILE_NAME);
+    std::fs::write(&path, "\u{feff}new\tann@x\r\nnew\tben@x").unwrap();
+    FailureLog::read(path.clone()).add("cem@x", "new");
+    let log = FailureLog::read(path);
+    let ranks = ["ann@x", "ben@x", "cem@x"].map(|user| log.rank(user, "new"));
+    assert_eq!(ranks, [0, 1, 2].map(Some));
 }
