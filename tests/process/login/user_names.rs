@@ -189,7 +189,6 @@ fn a_reload_rejects_an_emptied_alias_file_and_warns_of_a_cut_one() {
     let aliases = |count| String::from_iter((0..count).map(|number| format!("role{number} ann\n")));
     let tier = Tier::builder()
         .imap_backends(2)
-        .imap()
         .set_file("username_alias_file", "aliases", &aliases(200))
         .start();
     let file = tier.proxies[0].site.path("aliases");

@@ -23,6 +23,7 @@ passdb {
 const POSTFIX: &str = "smtpd_authorized_xclient_hosts = 10.2.0.0/24
 smtpd_discard_ehlo_keywords = pipelining, silent-discard
 smtpd_peername_lookup = no
+relay_domains = example.org
 ";
 
 /// The handler's headers for a request. `None`: it lacks one that the handler reads.
