@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::interop::health::backends::Mood;
 use crate::interop::health::rig::{Checker, checked_mocks};
+use crate::interop::http::logins::at_terminal;
 use homing_kit::e2e::{PATIENCE, wait_until};
 
 /// Longer than health takes for anything.
@@ -90,6 +91,8 @@ fn rows_say_what_is_so() {
         assert!(lines[1].contains(word), "{word}: {text}");
     }
     assert!(lines[2].contains("in service"), "{text}");
+    let screen = at_terminal(&tier.proxies[0].site.path("admin"), "backend health --wide");
+    assert!(screen.contains("1 down, 0 up, quorum 1"), "{screen}");
     let status = tier.answer(0, &["status"]);
     let is_first = |line: &&str| line.starts_with(&first.to_string());
     let row = status.lines().find(is_first).unwrap();

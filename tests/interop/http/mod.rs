@@ -25,7 +25,7 @@ mod counts;
 mod handed;
 mod health;
 mod live;
-mod logins;
+pub mod logins;
 mod metrics;
 mod on_call;
 mod orders;

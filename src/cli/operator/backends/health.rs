@@ -130,10 +130,11 @@ fn table(rows: &[HealthRow]) -> Table {
         .column("state", |row| &row.state)
         .column("since@", |row| output::time(row.since))
         .column("votes", |row| {
-            format!(
-                "{} bad, {} good of {}",
-                row.votes_failed, row.votes_good, row.quorum
-            )
+            let (failed, good, quorum) = (row.votes_failed, row.votes_good, row.quorum);
+            match is_for_people() {
+                true => format!("{failed} down, {good} up, quorum {quorum}"),
+                false => format!("{failed} bad, {good} good of {quorum}"),
+            }
         })
         .column("decision", |row| &row.reason)
         .column("weight", |row| match row.current_weight {
