@@ -59,7 +59,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all help demo unit test test-interop test-driver test-optimised lint doc lint-scripts deny test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos old-program test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-oldest-rust test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-ordinary-days test-director-guide test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-loadgen bench-certificates bench-sessions bench-scale bench-long-link bench-recovery bench-migration soak pictures screenshots site pgo deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check
+.PHONY: all help demo unit test test-interop test-driver test-optimised lint doc lint-scripts deny test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos old-program test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-oldest-rust test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-ordinary-days test-director-guide test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-loadgen bench-certificates bench-sessions bench-scale bench-long-link bench-recovery bench-migration soak pictures screenshots site pgo deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check periodic-check
 
 ## Every day
 
@@ -269,6 +269,7 @@ bench-counts: ## instructions and system calls of a login, an exchange and a loo
 	    $(if $(RECORD),--record) $(if $(ONLY),--only "$(ONLY)")
 
 # Homing on one CPU and on two alone, in two minutes: make bench-proxy ONLY=cores ROUNDS=20
+# One request at a time, and the idle proxy, in four minutes: make bench-proxy ONLY=ordinary
 # LMTP beside Dovecot alone, in a minute: make bench-proxy ONLY=deliver
 # TLS to the backends, uploads, fencing and a mixed day: make bench-proxy ONLY=site
 # The time that a proxy adds to a login at a real Dovecot: make bench-proxy ONLY=delay
@@ -318,7 +319,7 @@ bench-long-link: ## one session over a link with a round trip of 50 ms: two minu
 	python3 benches/long_link.py --rounds $(ROUNDS) $(if $(BESIDE),--beside "$(BESIDE)")
 
 # Some cases: make bench-recovery ONLY='tenth.*killed'. Write results.md: RECORD=1. Mixed rings: BESIDE=PROGRAM
-bench-recovery: ## failovers, lost proxies, joins and upgrades with five million users: 25 minutes
+bench-recovery: ## failovers, lost proxies, joins, upgrades and drains with five million users: an hour
 	sh tests/setup.sh
 	$(CARGO) build --release --workspace
 	python3 benches/recovery.py $(if $(ONLY),--only "$(ONLY)") $(if $(RECORD),--record) \
@@ -401,6 +402,9 @@ release-test: ## make release with base images that are made here, and a check o
 	$(MAKE) deb rpm
 	PATH="/var/cache/homing/kubernetes/conda/bin:$$PATH" sh tests/lab/packages/oci.sh release
 
-# Some parts: make release-check ONLY="nfs kubernetes". Only the table: make release-check ONLY=status
-release-check: ## all that must pass before a release, in parts, and where each has last passed; as root
-	CARGO="$(CARGO)" python3 tests/lab/release_check.py $(ONLY)
+release-check: ## all that must pass before a release: about two hours; as root
+	CARGO="$(CARGO)" python3 tests/lab/release_check.py gate $(ONLY)
+
+# Some parts: make periodic-check ONLY="nfs kubernetes". Only the table: make periodic-check ONLY=status
+periodic-check: ## the other long proofs, and when each has last passed: some hours; as root
+	CARGO="$(CARGO)" python3 tests/lab/release_check.py periodic $(ONLY)

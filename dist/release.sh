@@ -16,8 +16,11 @@ done
 [ -z "$(git status --porcelain)" ] ||
     fail "the files would name a commit that they are not built from: commit your changes"
 [ "${HOMING_PROFILE:-dist}" = dist ] || fail "a release is built with the profile dist: unset HOMING_PROFILE"
-dist/cargo.py --pgo-inputs | cmp -s - dist/pgo/inputs.txt || fail "dist/pgo is for another build: run make pgo"
-rust=$(sed 's/^Rust \([^,]*\),.*/\1/' dist/pgo/inputs.txt)
+inputs=$(dist/cargo.py --pgo-inputs)
+# An urgent release must not wait for a new profile.
+[ "$inputs" = "$(cat dist/pgo/inputs.txt)" ] ||
+    echo "dist/release.sh: warning: dist/pgo is for another build, so this release is slower: run make pgo" >&2
+rust=$(echo "$inputs" | sed 's/^Rust \([^,]*\),.*/\1/')
 grep -qF "/rust:$rust-" dist/oci/Containerfile || fail "set the tag of rust in dist/oci/Containerfile to $rust"
 [ "${1:-}" != --check ] || exit 0
 

@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
-"""All that must pass before a release, in parts: release_check.py [PART... | status]
+"""The checks that take longer than CI: release_check.py gate | periodic [PART... | status]
 
-Without an argument each part runs that has not passed at this commit. A part that fails stops no other. The table at
-the end says at which commit each part has last passed. release-check.txt keeps that, outside git.
+gate      All that must pass before a release. It always runs whole.
+periodic  The other long proofs. Without a part, each runs that has not passed with today's code. release-check.txt
+          keeps the last pass of each, outside git.
 
-Needs root. Some parts need micromamba, and `advisories` needs GitHub.
+A part that fails stops no other. Needs root. Some parts need micromamba, and `advisories` needs GitHub.
 """
 
 import datetime
@@ -18,14 +19,21 @@ from typing import NamedTuple
 
 ROOT = Path(__file__).resolve().parents[2]
 RECORD = Path("tests/lab/release-check.txt")
-HEADING = "# The last pass of each part of `make release-check`: its commit, its day and its minutes.\n"
-# On two cores each part takes at most this many minutes. Split one that has grown beyond that.
-MAX_MINUTES = 30
+HEADING = "# The last pass of each part of `make periodic-check`: its commit, its day and its minutes.\n"
+# An edit of these files voids no periodic pass. CI runs the recipes of the manual.
+PAGES = (":!*.md", ":!docs")
+PASSED, FAILED, UNCHECKED = "passed", "FAILED", "unchecked: the database cannot be fetched"
 
-PARTS = {
+GATE = {
     "advisories": "make advisories",
     "ci": ".ci/run",
-    "dist": "make test-optimised package-test",
+    "packages": "make test-optimised package-test",
+    "ordinary-days": "make test-ordinary-days",
+    "director-guide": "make test-director-guide",
+    "released": "make test-released",
+    "release": "make release-test",
+}
+PERIODIC = {
     "doc": "make doc",
     "oldest-rust": "make test-oldest-rust",
     "newcomer": "make test-newcomer",
@@ -40,18 +48,14 @@ PARTS = {
     "fuzz": "make fuzz SECONDS=30",
     "simulator": "make sim SEEDS=1000",
     "counts": "make bench-counts",
-    "released": "make test-released",
     "other-programs": "make test-other-servers test-thunderbird",
     "nfs": "make test-nfs",
-    "ordinary-days": "make test-ordinary-days",
-    "director-guide": "make test-director-guide",
     "kubernetes": "make test-kubernetes ONLY='chart compose at-rest control rollout backends delete force-delete'",
     "chart": "make test-kubernetes ONLY='scale-proxies scale-backends typo "
     "rules list-backend fence reinstall released'",
     "platforms": "make test-platforms",
     "reproducible": "make reproducible",
     "install": "make install-test",
-    "release": "make release-test",
 }
 
 
@@ -70,14 +74,20 @@ def read_record() -> dict[str, Pass]:
 
 
 def write_record(record: dict[str, Pass]) -> None:
-    lines = (f"{name} {' '.join(record[name])}\n" for name in PARTS if name in record)
+    lines = (f"{name} {' '.join(record[name])}\n" for name in PERIODIC if name in record)
     RECORD.write_text(HEADING + "".join(lines))
 
 
-def is_current(commit: str) -> bool:
+def has_files_of(commit: str, *ignored: str) -> bool:
     """Whether the files are those of a commit. False for a commit that git does not know."""
-    difference = ["git", "diff", "--quiet", commit, "--"]
+    difference = ["git", "diff", "--quiet", commit, "--", ".", *ignored]
     return subprocess.run(difference, stderr=subprocess.DEVNULL, check=False).returncode == 0
+
+
+def current_commit(*ignored: str) -> str:
+    if not has_files_of("HEAD", *ignored):
+        sys.exit("the files differ from the last commit, so a result would fit no commit: commit them first")
+    return subprocess.check_output(["git", "rev-parse", "--short=8", "HEAD"], text=True).strip()
 
 
 def can_fetch_advisories() -> bool:
@@ -86,52 +96,78 @@ def can_fetch_advisories() -> bool:
     return subprocess.run([*cargo, "deny", "fetch", "db"], check=False).returncode == 0
 
 
-def run(name: str, commit: str) -> str | None:
-    """Runs a part, and records it if it passes. Returns what has happened otherwise."""
-    print(f"== {name}: {PARTS[name]}", flush=True)
+def run(name: str, command: str) -> tuple[str, int]:
+    """Returns the outcome of a part, and its minutes."""
+    print(f"== {name}: {command}", flush=True)
     if name == "advisories" and not can_fetch_advisories():
-        return "unchecked: the database cannot be fetched"
+        return UNCHECKED, 0
     began = time.monotonic()
     # Without the options of the outer make: its ONLY would select cases of the inner one.
     environment = {key: value for key, value in os.environ.items() if key not in ("MAKEFLAGS", "ONLY")}
-    if subprocess.run(shlex.split(PARTS[name]), env=environment, check=False).returncode != 0:
-        return "FAILED"
-    if not is_current(commit):
-        return "passed, but files have changed meanwhile"
-    minutes = round((time.monotonic() - began) / 60)
-    today = datetime.datetime.now(datetime.UTC).date()
-    write_record(read_record() | {name: Pass(commit, today.isoformat(), str(minutes))})
-    return None
+    status = subprocess.run(shlex.split(command), env=environment, check=False).returncode
+    return FAILED if status else PASSED, round((time.monotonic() - began) / 60)
+
+
+def gate() -> None:
+    commit = current_commit()
+    outcomes = {name: run(name, command) for name, command in GATE.items()}
+    for name, (outcome, minutes) in outcomes.items():
+        print(f"{name:16}{minutes:3} min  {outcome}")
+    if failed := [name for name, (outcome, _) in outcomes.items() if outcome == FAILED]:
+        sys.exit(f"failed: {' '.join(failed)}")
+    if not has_files_of(commit):
+        sys.exit(f"files have changed meanwhile, so the results do not fit {commit}: repeat the run")
+    is_unchecked = outcomes["advisories"][0] == UNCHECKED
+    print(f"{commit} has passed" + (", but its advisories are unchecked: run make advisories" if is_unchecked else ""))
 
 
 def describe(last: Pass | None) -> str:
     if last is None:
         return "has never passed"
-    where = "this commit" if is_current(last.commit) else "an earlier commit"
-    too_long = f", over the limit of {MAX_MINUTES}" if int(last.minutes) > MAX_MINUTES else ""
-    return f"passed at {where}, {last.commit}, on {last.day} in {last.minutes} minutes{too_long}"
+    code = "today's code" if has_files_of(last.commit, *PAGES) else "earlier code"
+    return f"passed with {code}, {last.commit}, on {last.day} in {last.minutes} minutes"
+
+
+def run_periodic(name: str, commit: str) -> bool:
+    """Runs a part, and records it if it passes."""
+    outcome, minutes = run(name, PERIODIC[name])
+    if outcome != PASSED:
+        return False
+    if not has_files_of(commit, *PAGES):
+        print(f"{name} has passed, but the code has changed meanwhile")
+        return False
+    today = datetime.datetime.now(datetime.UTC).date()
+    write_record(read_record() | {name: Pass(commit, today.isoformat(), str(minutes))})
+    return True
+
+
+def periodic(names: list[str]) -> None:
+    failed = []
+    if names != ["status"]:
+        if unknown := [name for name in names if name not in PERIODIC]:
+            sys.exit(f"there is no part {unknown[0]}: name status, or some of {' '.join(PERIODIC)}")
+        commit = current_commit(*PAGES)
+        passed = [name for name, last in read_record().items() if has_files_of(last.commit, *PAGES)]
+        due = names or [name for name in PERIODIC if name not in passed]
+        failed = [name for name in due if not run_periodic(name, commit)]
+    record = read_record()
+    for name in PERIODIC:
+        print(f"{name:16}{'NOT PASSED; ' if name in failed else ''}{describe(record.get(name))}")
+    if failed:
+        sys.exit(f"not passed: {' '.join(failed)}")
 
 
 def main() -> None:
     os.chdir(ROOT)
-    names = sys.argv[1:]
-    if names == ["status"]:
-        names = []
-    elif unknown := [name for name in names if name not in PARTS]:
-        sys.exit(f"there is no part {unknown[0]}: name status, or some of {' '.join(PARTS)}")
-    elif not is_current("HEAD"):
-        sys.exit("the files differ from the last commit, so a pass could not be recorded: commit them first")
-    elif not names:
-        passed = [name for name, last in read_record().items() if is_current(last.commit)]
-        names = [name for name in PARTS if name not in passed]
-    commit = subprocess.check_output(["git", "rev-parse", "--short=8", "HEAD"], text=True).strip()
-    outcomes = {name: run(name, commit) for name in names}
-    record = read_record()
-    for name in PARTS:
-        now = f"{outcomes[name]}; " if outcomes.get(name) else ""
-        print(f"{name:16}{now}{describe(record.get(name))}")
-    if missing := [name for name, outcome in outcomes.items() if outcome]:
-        sys.exit(f"not passed: {' '.join(missing)}")
+    match sys.argv[1:]:
+        case ["gate"]:
+            gate()
+        case ["gate", *_]:
+            sys.exit("the gate always runs whole. For a single long proof use make periodic-check ONLY=PART")
+        case ["periodic", *names]:
+            periodic(names)
+        case _:
+            sys.exit(__doc__)
 
 
 if __name__ == "__main__":
