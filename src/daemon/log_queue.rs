@@ -2,12 +2,13 @@
 //! counted and told about.
 
 use std::io;
+use std::iter::once;
 use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crossbeam::channel::{Receiver, Sender, bounded};
+use crossbeam::channel::{Receiver, Select, Sender, bounded};
 use crossbeam::queue::ArrayQueue;
 use nix::errno::Errno;
 use nix::poll::{PollFlags, PollTimeout};
@@ -15,7 +16,9 @@ use nix::sys::signal::{SigSet, SigmaskHow};
 use tracing::Metadata;
 use tracing_subscriber::fmt::MakeWriter;
 
+use homing_core::Mono;
 use homing_core::log_limit::AUDIT;
+use homing_os::clock;
 use homing_os::io::wait;
 use homing_os::metrics::Counter;
 use homing_os::threads::{self, Cpus};
@@ -30,6 +33,8 @@ const AUDIT_ROOM: usize = 1024;
 pub(crate) const THREAD: &str = "log";
 /// While the thread rests, nobody who logs has to wake it, and it writes what has come as one.
 const PAUSE: Duration = Duration::from_millis(5);
+/// A rest costs a wake-up of its own. It pays from this many lines within [`PAUSE`] on.
+const BUSY_LINES: usize = 3;
 /// This many bytes go into a pipe in one piece, no matter who else writes there (PIPE_BUF).
 pub const PIPE_ROOM: usize = 4096;
 /// Bytes that a line usually has at most.
@@ -146,6 +151,24 @@ impl LogQueue {
     }
 }
 
+/// Counts the lines of the last [`PAUSE`] at most.
+#[derive(Default)]
+struct RecentLines {
+    since: Mono,
+    count: usize,
+}
+
+impl RecentLines {
+    /// Returns the count with these lines.
+    fn add(&mut self, lines: usize, now: Mono) -> usize {
+        if now.duration_since(self.since) >= PAUSE {
+            (self.since, self.count) = (now, 0);
+        }
+        self.count += lines;
+        self.count
+    }
+}
+
 /// The thread's side.
 struct Output<W> {
     waiting: Vec<u8>,
@@ -161,12 +184,16 @@ struct Output<W> {
 
 impl<W: FnMut(&[u8]) -> io::Result<()>> Output<W> {
     fn run(mut self, items: &Receiver<Item>) {
-        for item in items {
-            self.take(item);
+        // Unlike `recv`, a selection does not spin before it sleeps.
+        let mut select = Select::new();
+        select.recv(items);
+        let mut recent = RecentLines::default();
+        while let Ok(first) = select.select().recv(items) {
             // Bounded, since the queue never empties while the output is too slow.
-            items.try_iter().take(ROOM).for_each(|item| self.take(item));
+            let batch = once(first).chain(items.try_iter().take(ROOM));
+            let count = batch.map(|item| self.take(item)).count();
             self.finish_batch();
-            if items.len() < ROOM / 2 {
+            if recent.add(count, clock::mono()) >= BUSY_LINES && items.len() < ROOM / 2 {
                 std::thread::sleep(PAUSE);
             }
         }
@@ -317,6 +344,13 @@ mod tests {
             0,
             "it was told about"
         );
+    }
+
+    #[test]
+    fn only_lines_in_quick_succession_count_together() {
+        let mut recent = RecentLines::default();
+        let counts = [10, 11, 14, 15, 30].map(|millis| recent.add(1, Mono(millis * 1_000_000)));
+        assert_eq!(counts, [1, 2, 3, 1, 1]);
     }
 
     #[test]
