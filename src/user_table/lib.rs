@@ -427,7 +427,9 @@ impl UserTable {
             // Read under the lock: to an older one, users on a backend that has just been added look dead.
             removed += shard.sweep(now, &self.snapshot(), |user| self.notes.put(user));
         }
-        self.notes.wake();
+        if !self.notes.is_empty() {
+            self.notes.wake();
+        }
         self.users.fetch_sub(removed as u64, Ordering::Relaxed);
         removed
     }
