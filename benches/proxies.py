@@ -7,8 +7,8 @@ All stand before the same mock backends and get the same load in turns. What cou
 login, exchange and gigabyte, and its memory for each idle session. The case `cores` compares Homing on
 one CPU and on two, `deliver` compares its LMTP proxy with Dovecot's, and `upgrade` measures what sessions notice
 of one. `site` has TLS to the backends, uploads, fencing and a mixed day, and `delay` the time that a proxy adds to a
-login. In `mass` all clients connect within a second. Each of these six writes its section of benches/results.md. The
-other cases write theirs if all of them run.
+login. In `mass` all clients connect within a second, and in `ordinary` each request wakes the proxy alone. Each of
+these seven writes its section of benches/results.md. The other cases write theirs if all of them run.
 Needs root (ports 24, 143 and 993), two CPUs, and what `make bench-proxy` builds and installs before.
 """
 
@@ -26,6 +26,7 @@ import proxy_cores
 import proxy_delay
 import proxy_deliveries
 import proxy_mass
+import proxy_ordinary
 import proxy_rig
 import proxy_site
 import proxy_targets
@@ -42,7 +43,7 @@ WARM_SESSIONS, WARM_EXCHANGES = 16, 20_000
 # No limit refers to these proxies, and they take most of the time. Their medians get this many rounds at most.
 BYSTANDERS, BYSTANDER_ROUNDS = ("haproxy", "dovecot"), 3
 # Cases with a section of their own.
-APART = ["cores", "delay", "deliver", "mass", "site", "upgrade"]
+APART = ["cores", "delay", "deliver", "mass", "ordinary", "site", "upgrade"]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -274,6 +275,10 @@ def main() -> None:
             # Some rows alone would take the others out of the section.
             if writes and {case.name for case in CASES} | {idle.name for idle in IDLE} <= set(cases):
                 write(text, options.rounds, targets)
+        if has_homing and "ordinary" in cases:
+            print(text := proxy_ordinary.tables(builds, names, options.rounds, options.program))
+            if writes:
+                proxy_ordinary.write(text, options.rounds)
         if has_homing and "site" in cases:
             print(text := proxy_site.table(builds, names, options.rounds, options.program))
             if writes:

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use mio::{Events, Interest, Poll, Token};
 use rustls::ClientConfig;
+use socket2::SockRef;
 
 use super::wire::{ANSWER, ASK, Connection, connect};
 
@@ -45,6 +46,8 @@ pub struct Clients {
     buffer: Vec<u8>,
     /// TLS sessions that were resumed.
     pub resumed: usize,
+    /// nginx holds its greeting back until its TLS ticket is acknowledged, which the kernel would delay by 40 ms.
+    pub acknowledges_at_once: bool,
 }
 
 impl Clients {
@@ -58,6 +61,7 @@ impl Clients {
             next: 0,
             buffer: vec![0; 256 * 1024],
             resumed: 0,
+            acknowledges_at_once: false,
         })
     }
 
@@ -105,6 +109,17 @@ impl Clients {
     /// Makes `count` exchanges, so few at a time that a slow machine retransmits none.
     pub fn checks(&mut self, count: usize) -> io::Result<()> {
         self.ask_at_most(TOGETHER, count, ASK, ANSWER)
+    }
+
+    /// Makes one exchange. Consecutive numbers go through all sessions, provided that none has ended.
+    pub fn exchange(&mut self, number: usize) -> io::Result<()> {
+        let key = number.checked_rem(self.sessions.len());
+        let session = key.and_then(|key| self.sessions.get_mut(&key));
+        let session = session.ok_or_else(|| io::Error::other("an exchange needs a session"))?;
+        session.stage = Stage::Asked(ANSWER);
+        session.connection.send(ASK)?;
+        while self.turn()?.is_empty() {}
+        Ok(())
     }
 
     /// Asks `count` times in all, in each session once it has its answer.
@@ -200,6 +215,8 @@ impl Clients {
                 let logged_in = session.connection.is_resumed();
                 self.resumed += usize::from(logged_in);
                 done.push(key);
+            } else if self.acknowledges_at_once && matches!(session.stage, Stage::Greeting(_)) {
+                SockRef::from(&session.connection.stream).set_tcp_quickack(true)?;
             }
         }
         Ok(done)

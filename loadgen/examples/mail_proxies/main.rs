@@ -13,12 +13,18 @@
 //!   checks N       the same, in only 64 sessions at a time
 //!   bodies N       an answer of 10 MB; one at a time in each session
 //!   uploads N      an APPEND of 10 MB; one at a time in each session
+//! mail_proxies ordinary plain|tls ADDRESS...  one request at a time, at all proxies in turns; answers each line with
+//!                                           their latencies as JSON
+//!   sessions N         log in until each proxy has N sessions
+//!   logins N RATE      log in and hang up, RATE times a second at each proxy
+//!   exchanges N RATE   the same for exchanges, each in the next session
 //! ```
 
 #![expect(clippy::disallowed_methods, reason = "a bench reads the real clock")]
 
 mod clients;
 mod handshakes;
+mod ordinary;
 mod storm;
 mod wire;
 
@@ -41,7 +47,7 @@ fn clients(to: SocketAddr, tls: Option<&str>) -> io::Result<()> {
     for line in io::stdin().lock().lines() {
         let line = line?;
         let (what, count) = line.split_once(' ').unwrap_or((&line, "0"));
-        let count = count.parse().map_err(io::Error::other)?;
+        let count = number(count)?;
         match what {
             "sessions" => clients.sessions(count)?,
             "logins" => clients.logins(count)?,
@@ -58,6 +64,34 @@ fn clients(to: SocketAddr, tls: Option<&str>) -> io::Result<()> {
     Ok(())
 }
 
+fn ordinary(addresses: &[SocketAddr], has_tls: bool) -> io::Result<()> {
+    let tls = has_tls.then(|| wire::tls(false));
+    let mut load = ordinary::OrdinaryLoad::new(addresses, tls.as_ref())?;
+    for line in io::stdin().lock().lines() {
+        let line = line?;
+        let latencies = match Vec::from_iter(line.split(' ')).as_slice() {
+            ["sessions", count] => load.sessions(number(count)?).map(|()| Vec::new()),
+            ["logins", count, rate] => {
+                load.run(number(count)?, number(rate)?, |it, _| it.logins(1))
+            }
+            ["exchanges", count, rate] => {
+                load.run(number(count)?, number(rate)?, clients::Clients::exchange)
+            }
+            _ => Err(io::Error::other(format!("no such order: {line}"))),
+        };
+        print(&latencies?)?;
+    }
+    Ok(())
+}
+
+fn address(text: &str) -> io::Result<SocketAddr> {
+    text.parse().map_err(io::Error::other)
+}
+
+fn number(text: &str) -> io::Result<usize> {
+    text.parse().map_err(io::Error::other)
+}
+
 fn print(outcome: &impl serde::Serialize) -> io::Result<()> {
     writeln!(io::stdout(), "{}", serde_json::to_string(outcome)?)
 }
@@ -65,8 +99,6 @@ fn print(outcome: &impl serde::Serialize) -> io::Result<()> {
 fn main() -> io::Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    let address = |text: &str| text.parse::<SocketAddr>().map_err(io::Error::other);
-    let number = |text: &str| text.parse::<usize>().map_err(io::Error::other);
     match words.as_slice() {
         ["storm", to, count] => print(&storm::run(address(to)?, number(count)?)?),
         ["handshakes", to, control, count] => print(&handshakes::run(
@@ -76,8 +108,13 @@ fn main() -> io::Result<()> {
         )?),
         ["clients", to] => clients(address(to)?, None),
         ["clients", to, tls] => clients(address(to)?, Some(tls)),
+        ["ordinary", kind @ ("plain" | "tls"), proxies @ ..] => {
+            let addresses = proxies.iter().map(|it| address(it));
+            ordinary(&addresses.collect::<io::Result<Vec<_>>>()?, *kind == "tls")
+        }
         _ => Err(io::Error::other(
-            "clients ADDRESS [tls|resume|mlkem], storm ADDRESS N or handshakes ADDRESS CONTROL N",
+            "clients ADDRESS [tls|resume|mlkem], ordinary plain|tls ADDRESS..., storm ADDRESS N \
+             or handshakes ADDRESS CONTROL N",
         )),
     }
 }
