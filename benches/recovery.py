@@ -17,6 +17,7 @@ import figures
 import proxy_rig
 import proxy_targets
 from recovery_failover import DOVECOT, HAPROXY, HOMING, Failover
+from recovery_planned import FrozenIdle, Rack, Weights
 from recovery_rig import CaseFailed, Programs
 from recovery_ring import Scrapes, SlowJoin, Upgrade, Vanish
 
@@ -27,7 +28,7 @@ TENTH = USERS // 10
 SMALL_TABLE = 100_000
 PICTURE = proxy_rig.ROOT / "docs/images/failover.svg"
 
-Case = Failover | Vanish | SlowJoin | Upgrade | Scrapes
+Case = Failover | Vanish | SlowJoin | Upgrade | Scrapes | Rack | FrozenIdle | Weights
 
 
 def cases(picture: pathlib.Path | None) -> dict[str, list[Case]]:
@@ -43,6 +44,8 @@ def cases(picture: pathlib.Path | None) -> dict[str, list[Case]]:
             Upgrade(1, USERS),
             Upgrade(3, USERS),
             Scrapes(12, 200),
+            Rack(HOMING, USERS, 1200),
+            *(Weights(USERS, weight) for weight in (100, 1000)),
         ],
         "tenth": [
             *(Failover(proxy, TENTH, 1) for proxy in (HOMING, DOVECOT, HAPROXY)),
@@ -51,7 +54,10 @@ def cases(picture: pathlib.Path | None) -> dict[str, list[Case]]:
             Vanish(3, TENTH, is_slow=True),
             SlowJoin(TENTH, is_upgrade=False),
             Upgrade(3, TENTH),
+            Upgrade(3, TENTH, has_drain=True),
             Scrapes(12, 20),
+            *(Rack(proxy, TENTH, 120) for proxy in (HOMING, DOVECOT)),
+            FrozenIdle(TENTH),
         ],
     }
 

@@ -50,10 +50,7 @@ class Failover:
         with Site(programs, BACKENDS) as site:
             tier = self.start(site)
             failing = set(site.backends[:self.failing])
-            affected: list[str] = []
-            others: list[str] = []
-            for name, backend in tier.place(self.users):
-                (affected if backend in failing else others).append(name)
+            affected, others = recovery_rig.split(tier.place(self.users), failing)
             half = self.users // USERS_PER_SESSION // 2
             held = HeldSessions(site, tier.addresses, affected[:half] + others[:half])
 

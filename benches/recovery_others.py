@@ -86,6 +86,7 @@ class DovecotDirector:
         self.site, self.addresses, self.folder = site, [ADDRESS], site.folder / "director"
         self.config = site.write("dovecot.conf", DOVECOT.format(folder=self.folder, address=ADDRESS,
                                                                 backends=" ".join(site.backends)))
+        self.doveadm = ["doveadm", "-c", str(self.config), "director"]
         self.failures = dict.fromkeys(site.backends, 0)
         site.start("dovecot", "dovecot", "-F", "-c", self.config)
         wait_until("Dovecot greets", lambda: greets(ADDRESS))
@@ -106,9 +107,25 @@ class DovecotDirector:
             return
         self.failures[backend] = 0 if greets(backend) else self.failures[backend] + 1
         if self.failures[backend] == FALL:
-            doveadm = ["doveadm", "-c", str(self.config), "director"]
-            subprocess.run([*doveadm, "down", backend], check=True, capture_output=True, timeout=60)
-            self.site.start("flush", *doveadm, "flush", backend)
+            self.run("down", backend)
+            self.site.start("flush", *self.doveadm, "flush", backend)
+
+    def run(self, *words: str) -> str:
+        return subprocess.run([*self.doveadm, *words], check=True, capture_output=True, text=True, timeout=60).stdout
+
+    def users(self) -> dict[str, int]:
+        return {row[0]: int(row[-1]) for row in map(str.split, self.run("status").splitlines()) if row[-1].isdigit()}
+
+    def drain(self, rack: list[str], _within: int) -> subprocess.Popen[bytes]:
+        return self.flush(rack, 0)
+
+    def refill(self, rack: list[str], _within: int) -> subprocess.Popen[bytes]:
+        return self.flush(rack, 100)
+
+    def flush(self, rack: list[str], weight: int) -> subprocess.Popen[bytes]:
+        for backend in rack:
+            self.run("update", backend, str(weight))
+        return self.site.start("command", *self.doveadm, "flush", "all")
 
 
 class Haproxy:

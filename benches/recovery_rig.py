@@ -17,7 +17,7 @@ import subprocess
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 import proxy_rig
@@ -158,13 +158,23 @@ def place_users(authreply: pathlib.Path, users: int) -> Iterator[tuple[str, str]
             yield from placed
 
 
+def split(placed: Iterable[tuple[str, str]], backends: Iterable[str]) -> tuple[list[str], list[str]]:
+    """The users who were placed at these backends, and the others."""
+    chosen = set(backends)
+    theirs: list[str] = []
+    others: list[str] = []
+    for name, backend in placed:
+        (theirs if backend in chosen else others).append(name)
+    return theirs, others
+
+
 class Proxy:
     """A Homing with one serving thread. In a ring it has fencing and votes."""
 
-    def __init__(self, site: Site, address: str, ring: list[str]) -> None:
+    def __init__(self, site: Site, address: str, ring: list[str], setting: str) -> None:
         self.site, self.address, self.folder = site, address, site.folder / address
         self.program = site.programs.beside if site.programs.beside and address == ring[-1] else site.programs.homing
-        settings = [f'login_plain_networks = "{CLIENTS}"']
+        settings = [f'login_plain_networks = "{CLIENTS}"', setting]
         listeners = {kind: f'path = "{self.folder}/{kind}"' for kind in ("admin", "http", "authreply")}
         if len(ring) > 1:
             settings += [f'proxies = "{" ".join(ring)}"', "director_fencing = true"]
@@ -199,18 +209,33 @@ class Proxy:
         status = self.status()
         return bool(status["synced"] and not status["not_ready"])
 
+    def command(self, *words: str) -> list[str]:
+        return [str(self.program), *words, "-a", str(self.folder / "admin")]
+
+    def run(self, *words: str) -> None:
+        subprocess.run(self.command(*words), check=True, capture_output=True, timeout=STEP_LIMIT)
+
     def upgrade(self) -> None:
-        subprocess.run([self.program, "upgrade", "-a", self.folder / "admin"], check=True, capture_output=True,
-                       timeout=STEP_LIMIT)
+        self.run("upgrade")
 
 
 class Tier:
     """Proxies that serve."""
 
-    def __init__(self, site: Site, addresses: list[str]) -> None:
-        self.addresses = addresses
-        self.proxies = [Proxy(site, address, addresses) for address in addresses]
+    def __init__(self, site: Site, addresses: list[str], setting: str = "") -> None:
+        self.site, self.addresses = site, addresses
+        self.proxies = [Proxy(site, address, addresses, setting) for address in addresses]
+        self.wait_until_ready()
+
+    def wait_until_ready(self) -> None:
         wait_until("all proxies are ready", lambda: all(proxy.is_ready() for proxy in self.proxies))
+
+    def end_lookups(self) -> None:
+        """Removes the listeners that fill the table. With them the tier keeps its limit on parallel moves."""
+        for proxy in self.proxies:
+            proxy.config.write_text(re.sub(r'\[\[listener]]\ntype = "authreply"\n.*', "", proxy.config.read_text()))
+            proxy.upgrade()
+            self.wait_until_ready()
 
     def place(self, users: int) -> Iterator[tuple[str, str]]:
         """Like `place_users`, and ends when all proxies know them."""
@@ -229,6 +254,18 @@ class Tier:
     def down(self) -> set[str]:
         backends = json.loads(self.proxies[0].get("/api/v1/backends"))["items"]
         return {backend["address"] for backend in backends if backend["state"] == "down"}
+
+    def users(self) -> dict[str, int]:
+        backends = json.loads(self.proxies[0].get("/api/v1/backends"))["items"]
+        return {backend["address"]: backend["users"] for backend in backends}
+
+    def drain(self, rack: list[str], within: int) -> subprocess.Popen[bytes]:
+        words = ("backend", "drain", f"{rack[0]}-{rack[-1]}", f"--within={within}", "--wait")
+        return self.site.start("command", *self.proxies[0].command(*words))
+
+    def refill(self, rack: list[str], within: int) -> subprocess.Popen[bytes]:
+        self.proxies[0].run("backend", "enable", f"{rack[0]}-{rack[-1]}")
+        return self.site.start("command", *self.proxies[0].command("backend", "rebalance", f"--within={within}"))
 
 
 def addresses(count: int, site: int = 1) -> list[str]:

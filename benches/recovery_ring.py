@@ -22,6 +22,7 @@ from recovery_rig import (
     addresses,
     names,
     run,
+    split,
     wait_until,
 )
 
@@ -151,17 +152,21 @@ class Upgrade:
 
     proxies: int
     users: int
+    # Another proxy drains a backend meanwhile.
+    has_drain: bool = False
 
     def __str__(self) -> str:
-        return f"upgrade of 1 of {self.proxies}"
+        return f"upgrade of 1 of {self.proxies}" + (", during a drain" if self.has_drain else "")
 
     def run(self, programs: Programs) -> Row:
         with Site(programs, 200) as site:
             tier = Tier(site, addresses(self.proxies))
-            tier.fill(self.users)
+            _, users = split(tier.place(self.users), site.backends[:1])
             proxy = tier.proxies[0]
-            held = HeldSessions(site, [proxy.address], names(range(SESSIONS)))
-            load = Generator(site, "login", [proxy.address], names(range(20_000)), "--connections=2000", "--rate=100",
+            held = HeldSessions(site, [proxy.address], users[:SESSIONS])
+            if self.has_drain:
+                tier.proxies[1].run("backend", "drain", site.backends[0], "--rate=20")
+            load = Generator(site, "login", [proxy.address], users[:20_000], "--connections=2000", "--rate=100",
                              "--seconds=25")
             time.sleep(2)
             proxy.upgrade()
