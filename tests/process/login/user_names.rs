@@ -192,11 +192,13 @@ fn a_reload_rejects_an_emptied_alias_file_and_warns_of_a_cut_one() {
         .set_file("username_alias_file", "aliases", &aliases(200))
         .start();
     let file = tier.proxies[0].site.path("aliases");
-    let mailbox_of_role = || tier.answer(0, &["user", "show", "role0"]);
+    let is_at_first = |name: &str| tier.try_login(0, name).1.ends_with(" at 0");
+    let roles_follow_ann =
+        || (0..40).all(|number| is_at_first(&format!("role{number}")) == is_at_first("ann"));
 
     fs::write(&file, "# exported\n").unwrap();
     tier.expect(&["reload"], 78, "has no alias, in place of 200");
-    assert!(mailbox_of_role().contains("ann"));
+    assert!(roles_follow_ann());
 
     fs::write(&file, aliases(99)).unwrap();
     tier.expect(&["reload"], 0, "has only 99 of 200 aliases left");
@@ -205,5 +207,5 @@ fn a_reload_rejects_an_emptied_alias_file_and_warns_of_a_cut_one() {
     let text = fs::read_to_string(&config).unwrap();
     fs::write(config, text.replace("username_alias_file", "#")).unwrap();
     tier.expect(&["reload"], 0, "username_alias_file");
-    assert!(!mailbox_of_role().contains("ann"));
+    wait_until("the aliases are gone", || !roles_follow_ann());
 }
