@@ -2,13 +2,13 @@
 //! counted and told about.
 
 use std::io;
-use std::iter::once;
 use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread::{self, Thread};
 use std::time::Duration;
 
-use crossbeam::channel::{Receiver, Select, Sender, bounded};
+use crossbeam::channel::{Receiver, Sender, bounded};
 use crossbeam::queue::ArrayQueue;
 use nix::errno::Errno;
 use nix::poll::{PollFlags, PollTimeout};
@@ -73,6 +73,8 @@ enum Item {
 #[derive(Clone, Debug)]
 pub struct LogQueue {
     sender: Sender<Item>,
+    /// Parks while the queue is empty. A blocking `recv` would spin first, at each line of a quiet proxy.
+    writer: Thread,
     overflow: Arc<Overflow>,
     spares: Arc<ArrayQueue<String>>,
 }
@@ -94,25 +96,25 @@ impl LogQueue {
             lost: AtomicU64::new(0),
         });
         let spares = Arc::new(ArrayQueue::new(SPARE_LINES));
-        let queue = LogQueue {
-            sender,
-            overflow: Arc::clone(&overflow),
-            spares: Arc::clone(&spares),
-        };
         let output = Output {
             waiting: Vec::new(),
             count: 0,
             at_once,
             is_failing: false,
-            overflow,
-            spares,
+            overflow: Arc::clone(&overflow),
+            spares: Arc::clone(&spares),
             write,
         };
         // Signals are for the threads that expect them. The new one has the mask of this one.
         let before = SigSet::all().thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
         let started = threads::spawn(THREAD, Cpus::All, move || output.run(&receiver));
         before.thread_set_mask()?;
-        started.map(|_| queue)
+        Ok(LogQueue {
+            sender,
+            writer: started?.thread().clone(),
+            overflow,
+            spares,
+        })
     }
 
     /// Puts a line into the queue, or counts it as lost. `target` is that of its event.
@@ -123,6 +125,7 @@ impl LogQueue {
         {
             self.overflow.count_lost(1);
         }
+        self.writer.unpark();
     }
 
     /// Room for a line of [`LogQueue::put_text`].
@@ -147,6 +150,7 @@ impl LogQueue {
     pub fn flush(&self, limit: Duration) -> bool {
         let (sender, receiver) = bounded(1);
         let sent = self.sender.send_timeout(Item::Flush(sender), limit);
+        self.writer.unpark();
         sent.is_ok() && receiver.recv_timeout(limit).is_ok()
     }
 }
@@ -183,18 +187,19 @@ struct Output<W> {
 }
 
 impl<W: FnMut(&[u8]) -> io::Result<()>> Output<W> {
+    /// Runs until the process ends.
     fn run(mut self, items: &Receiver<Item>) {
-        // Unlike `recv`, a selection does not spin before it sleeps.
-        let mut select = Select::new();
-        select.recv(items);
         let mut recent = RecentLines::default();
-        while let Ok(first) = select.select().recv(items) {
+        loop {
+            if items.is_empty() {
+                thread::park();
+            }
             // Bounded, since the queue never empties while the output is too slow.
-            let batch = once(first).chain(items.try_iter().take(ROOM));
+            let batch = items.try_iter().take(ROOM);
             let count = batch.map(|item| self.take(item)).count();
             self.finish_batch();
             if recent.add(count, clock::mono()) >= BUSY_LINES && items.len() < ROOM / 2 {
-                std::thread::sleep(PAUSE);
+                thread::sleep(PAUSE);
             }
         }
     }
