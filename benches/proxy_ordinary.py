@@ -157,6 +157,7 @@ def write(text: str, rounds: int) -> None:
          f"Homing's health checks of {len(BACKENDS)} backends. HAProxy and the {RELAY} relay TCP, and know no users. "
          "The rest of the method is that of [mail proxies](#mail-proxies)."),
         ("The second table subtracts a percentile of direct requests to a backend from the same percentile at the "
-         "proxy. Both come from histograms of one round. Direct requests have TLS where the clients have it. "
+         "proxy. Both come from histograms of one round. Direct requests have TLS where the clients have it, so a "
+         "proxy whose handshake is faster than the backend's can add less than nothing. "
          "TLS clients acknowledge at once until they have the greeting, or nginx would add 40 ms to a login."),
     ], text)
