@@ -128,8 +128,7 @@ impl Client {
 
     /// Sends a line, and reads one.
     pub fn say(&mut self, line: &str) -> String {
-        // A second write would wait 40 ms for the acknowledgement of the first.
-        self.send(format!("{line}\r\n").as_bytes());
+        write!(self.stream.get_mut(), "{line}\r\n").expect("the connection is open");
         self.line()
     }
 
