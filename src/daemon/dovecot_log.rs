@@ -166,16 +166,17 @@ mod tests {
             Ok(())
         };
         let queue = LogQueue::start(0, write).unwrap();
-        let subscriber = tracing_subscriber::registry().with(layer(queue));
+        let subscriber = tracing_subscriber::registry().with(layer(queue.clone()));
         tracing::subscriber::with_default(subscriber, || {
             tracing::warn!(core = 3, "slow");
             tracing::error!("gone\nreally");
         });
-        let mut text = String::new();
-        reader.read_to_string(&mut text).unwrap();
+        assert!(queue.flush(std::time::Duration::from_secs(60)));
+        let mut bytes = [0; 200];
+        let count = reader.read(&mut bytes).unwrap();
         let pid = std::process::id();
         assert_eq!(
-            text,
+            String::from_utf8_lossy(&bytes[..count]),
             format!("\x01\x03{pid} slow core=3\n\x01\x04{pid} gone really\n")
         );
     }
