@@ -166,7 +166,8 @@ impl RecentLines {
     /// Returns the count with these lines.
     fn add(&mut self, lines: usize, now: Mono) -> usize {
         if now.duration_since(self.since) >= PAUSE {
-            (self.since, self.count) = (now, 0);
+            self.since = now;
+            self.count = 0;
         }
         self.count += lines;
         self.count

@@ -13,9 +13,9 @@ pub enum AliasLoss {
         "username_alias_file has only {left} of {before} aliases left: if its export has failed, restore it and reload"
     )]
     Most {
-        /// The aliases in force.
+        /// The number of aliases in force.
         before: usize,
-        /// Those of the new file.
+        /// The number of aliases in the new file.
         left: usize,
     },
     /// No alias is left. This counts for any number, since one line may rename a whole domain.
@@ -24,7 +24,7 @@ pub enum AliasLoss {
          aliases"
     )]
     All {
-        /// The aliases in force.
+        /// The number of aliases in force.
         before: usize,
     },
 }
