@@ -13,6 +13,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use homing_mail::name::home_key;
+use homing_mail::user_map::KnownTags;
 use homing_wire::text;
 use nix::fcntl::OFlag;
 
@@ -112,6 +113,45 @@ fn open(path: &Path, options: &mut OpenOptions) -> io::Result<File> {
 
 fn line(mailbox: &str, tag: &str) -> Vec<u8> {
     [tag.as_bytes(), b"\t", &home_key(mailbox.as_bytes())].concat()
+}
+
+/// One failure, as `--from` reads it.
+pub(super) struct Line<'t> {
+    pub number: usize,
+    /// `-`: backends without a tag.
+    pub tag: &'t str,
+    pub mailbox: &'t str,
+}
+
+/// The last failure of each user, in the order of the file. `None`: the text is another list.
+///
+/// A file in which no line has a tag cannot be told from an indented list of names, and counts as one.
+pub(super) fn last_of_each_user<'t>(text: &'t str, known: &KnownTags) -> Option<Vec<Line<'t>>> {
+    let is_tag = |cell: &str| !cell.is_empty() && known.find(cell.as_bytes()).is_ok();
+    let mut last = BTreeMap::new();
+    let mut has_tag = false;
+    for (line, number) in text.lines().zip(1..) {
+        if line.trim().is_empty() || line.starts_with('#') {
+            continue;
+        }
+        let (tag, mailbox) = line.split_once('\t')?;
+        if is_tag(mailbox) || mailbox.contains('\t') {
+            return None;
+        }
+        has_tag |= is_tag(tag);
+        let tag = if tag.is_empty() { "-" } else { tag };
+        last.insert(
+            mailbox,
+            Line {
+                number,
+                tag,
+                mailbox,
+            },
+        );
+    }
+    let mut lines = Vec::from_iter(last.into_values());
+    lines.sort_by_key(|line| line.number);
+    has_tag.then_some(lines)
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! The users that are to be migrated. Their file has the forms of a map file, but may have one column, or many.
 //! It may also be the file of `failures`, which has the tag first.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
+use super::failures;
 use crate::operator::display::output::{lossy, safe};
 use crate::operator::failure::Failure;
 use homing_mail::user_map::{Columns, KnownTags, LineFault, TagFault};
@@ -86,12 +86,12 @@ fn parse(
     tag: Option<&str>,
     known: &KnownTags,
 ) -> Result<Vec<Wanted>, (usize, ListFault)> {
-    if let Some(failures) = failures(text, known) {
-        let wanted = |(number, (own, user)): (usize, (&str, &str))| {
-            let tag = Some(own).filter(|it| !it.is_empty()).or(tag);
-            Wanted::new(user, tag.unwrap_or("-"), known).map_err(|fault| (number, fault))
+    if let Some(failures) = failures::last_of_each_user(text, known) {
+        let wanted = |failure: &failures::Line<'_>| {
+            Wanted::new(failure.mailbox, failure.tag, known)
+                .map_err(|fault| (failure.number, fault))
         };
-        return failures.into_iter().map(wanted).collect();
+        return failures.iter().map(wanted).collect();
     }
     let mut rows = Vec::new();
     let mut header = None;
@@ -149,27 +149,6 @@ fn parse(
         wanted.map_err(|fault| (*number, fault))
     };
     rows.iter().map(wanted).collect()
-}
-
-/// The tag and the mailbox of each user's last failure, by the number of its line. `None`: the text is another list.
-fn failures<'t>(text: &'t str, known: &KnownTags) -> Option<BTreeMap<usize, (&'t str, &'t str)>> {
-    let is_tag = |cell: &str| known.find(cell.as_bytes()).is_ok();
-    let mut last = BTreeMap::new();
-    for (line, number) in text.lines().zip(1..) {
-        if line.trim().is_empty() || line.starts_with('#') {
-            continue;
-        }
-        let (tag, user) = line.split_once('\t')?;
-        if is_tag(user) || user.contains('\t') {
-            return None;
-        }
-        last.insert(user, (number, (tag, user)));
-    }
-    let has_tag =
-        |&(_, (tag, _)): &(usize, (&str, &str))| is_tag(if tag.is_empty() { "-" } else { tag });
-    last.values()
-        .any(has_tag)
-        .then(|| last.into_values().collect())
 }
 
 fn has_tag(cells: &[&str], column: usize, known: &KnownTags) -> bool {
@@ -247,6 +226,8 @@ mod tests {
         // A user who is called like a tag, and an indented list.
         assert_eq!(read("old\tnew\n", None), "old>New ");
         assert_eq!(read("\tann\n", Some("new")), "ann>New ");
+        assert!(read("\tann\n\tben\n", None).starts_with("1: there is no tag"));
+        assert_eq!(read("new\tann\n\tben\n", Some("old")), "ann>New ben> ");
     }
 
     #[test]
