@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::words::shell_word;
+use crate::words::shell_arguments;
 
 /// A mailbox that fails temporarily, because the rules for names no longer lead to its record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,13 +28,10 @@ impl RenamedMailbox {
     /// The command after which this record keeps nobody out, quoted for a shell.
     pub fn command(&self) -> String {
         let (verb, arguments) = match &self.record {
-            FormerRecord::Suspension => ("resume", vec![&self.former_name]),
-            FormerRecord::Home(tag) => ("home", vec![&self.name, tag]),
+            FormerRecord::Suspension => ("resume", shell_arguments(&[&self.former_name])),
+            FormerRecord::Home(tag) => ("home", shell_arguments(&[&self.name, tag])),
         };
-        let has_dash = arguments.iter().any(|word| word.starts_with('-'));
-        let end_of_options = if has_dash { " --" } else { "" };
-        let words = Vec::from_iter(arguments.iter().map(|word| shell_word(word)));
-        format!("homing user {verb}{end_of_options} {}", words.join(" "))
+        format!("homing user {verb} {arguments}")
     }
 }
 

@@ -111,8 +111,8 @@ causes! {
     CertificateRejected: "certificate_rejected", "certificate rejected", "A client has rejected a proxy's certificate.";
     NotAllowed: "not_allowed", "not in allow", "The `allow` of a listener lacks a client, such as an MTA.";
     AddressDelayed: "address_delayed", "address delayed", "Many right passwords wait for the limits of one address.";
-    Note: "note", "note", "A state that the asked proxy knows of, such as a suspended user.";
-    Transient: "transient", "note", "What the asked proxy sees just now, such as a failed login.";
+    Note: "note", "note", "A known state, such as a suspended user.";
+    Transient: "transient", "note", "A recent event at the proxy that answers, such as a failed login.";
     #[serde(other)]
     ProxyWarning: "proxy_warning", "warning", "Any other fault that a proxy reports.";
 }
