@@ -198,6 +198,11 @@ pub fn tag_ids<'a>(names: impl Iterator<Item = &'a [u8]>, hasher: ahash::RandomS
 }
 
 impl Snapshot {
+    /// Whether the ring has closed, or has become complete for the first time. Users may have moved unheard of.
+    pub fn has_closed_since(&self, earlier: &Snapshot) -> bool {
+        earlier.open && !self.open || !earlier.handshaked && self.handshaked
+    }
+
     /// The hash ring's backend for a user; `None` when its tag has no usable backend.
     pub fn choose(&self, key: UserKey) -> Option<BackendSlot> {
         self.rings.get(usize::from(key.tag.0))?.lookup(key.hash)

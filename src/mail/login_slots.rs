@@ -106,6 +106,12 @@ impl LoginSlots {
         self.slots.keys().copied()
     }
 
+    /// Whether no connection has a slot.
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.slots.is_empty()
+    }
+
     /// How many slots are taken.
     #[inline]
     pub fn taken(&self) -> usize {

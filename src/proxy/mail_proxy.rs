@@ -29,7 +29,7 @@ use crate::listen::test_logins::TestLogins;
 use crate::metrics::counts::Counts;
 use crate::metrics::routed_counts::RoutedCounts;
 use crate::metrics::waiting_logins::WaitingLoginCounts;
-use crate::registry::Registry;
+use crate::registry::{Registry, SessionCommand};
 use crate::trace::Traces;
 use crate::traffic::Traffic;
 use homing_certificates::status::TlsStatus;
@@ -116,8 +116,12 @@ impl MailProxy {
     /// Follows a change of the backends. The user table must have published `current` in place of `previous`.
     pub fn snapshot_published(&self, previous: &Snapshot, current: &Snapshot) {
         // A user without an entry follows the hash ring, and no move announces that.
-        if !Arc::ptr_eq(&previous.backends, &current.backends) {
+        let has_other_backends = !Arc::ptr_eq(&previous.backends, &current.backends);
+        if has_other_backends {
             self.registry.kick_logins(LoginScope::Misplaced(None));
+        }
+        if has_other_backends || current.has_closed_since(previous) {
+            self.registry.command_all(|| SessionCommand::FollowSnapshot);
         }
         self.backend_kicks.kick_after_returns(previous, current);
     }

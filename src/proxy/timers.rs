@@ -54,10 +54,17 @@ impl TimerQueue {
         self.start.after((now.since(self.start) / TICK + 1) * TICK)
     }
 
+    /// When [`TimerQueue::pop`] has something next.
+    #[inline]
+    pub fn next_due(&self) -> Option<Mono> {
+        let Reverse((tick, _)) = self.heap.peek()?;
+        Some(self.start.after(u64::from(*tick) * TICK))
+    }
+
     /// Whether [`TimerQueue::pop`] has something.
+    #[inline]
     pub fn is_due(&self, now: Mono) -> bool {
-        let first = self.heap.peek();
-        first.is_some_and(|Reverse((tick, _))| u64::from(*tick) * TICK <= now.since(self.start))
+        self.next_due().is_some_and(|due| due <= now)
     }
 
     /// The next expired entry: its owner, and the timer that it must still have.

@@ -21,6 +21,8 @@ pub(crate) enum SessionCommand {
     Kick(KickCommand),
     /// Check whether this client's sessions are where their users live. `None`: all sessions.
     CheckPlace(Option<Token>),
+    /// Look whether the new snapshot concerns any session.
+    FollowSnapshot,
     /// Trace the session with this key, if its user is traced.
     Trace(usize),
     /// Probe the session with this key, if it is at this backend.

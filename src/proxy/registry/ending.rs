@@ -163,7 +163,7 @@ impl Registry {
         self.relocated.lock().contains(&backend)
     }
 
-    fn command_all(&self, command: impl Fn() -> SessionCommand) {
+    pub(crate) fn command_all(&self, command: impl Fn() -> SessionCommand) {
         for thread in 0..self.last_thread() {
             self.command(thread, command());
         }

@@ -68,11 +68,13 @@ use crate::thread::balance::Balance;
 use crate::thread::closing::ClosingBackends;
 use crate::thread::context::{HandshakeQueue, SessionContext, ThreadResources};
 use crate::thread_link::ThreadLink;
-use crate::timers::{Timer, TimerQueue, since};
+use crate::timers::{TICK, Timer, TimerQueue, since};
 use crate::token::Token;
 
 /// How often the thread publishes its load, and sees to its connection to the auth service.
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
+/// How far a thread with sessions may sleep past a tick. After a longer sleep a short delay would count as a stall.
+const LONGEST_REST: u64 = 4 * TICK;
 /// The time for kicks, timers and checks in one turn of the loop. The rest waits, so that sessions are served between.
 const HOUSEKEEPING_BUDGET: Duration = Duration::from_millis(2);
 /// While handshakes wait, events are taken until there is none, for at most this long. One wait brings only a part of
@@ -104,6 +106,8 @@ pub(super) struct Worker {
     last_ban: u64,
     next_tick: Mono,
     next_round: Mono,
+    /// A command has come since the last tick. So the snapshot or the rules for names may have changed.
+    had_command: bool,
     /// When the loop last ran, by [`clock::boot`].
     last_run: u64,
     /// The lease has lapsed, and all sessions were ended for that.
@@ -156,6 +160,7 @@ impl Worker {
             last_ban: 0,
             next_tick: now,
             next_round: now,
+            had_command: false,
             last_run: clock::boot(),
             is_fenced: false,
             log: LogLimit::default(),
@@ -202,10 +207,9 @@ impl Worker {
             || self.state.has_work()
             || self.has_chores(start)
             || self.next_queue().is_some();
-        let longest = match self.connections() == 0 && self.arrivals.is_empty() {
-            _ if has_work => Duration::ZERO,
-            true if !self.state.is_exiting() => HOUSEKEEPING_INTERVAL,
-            _ => Duration::from_nanos(self.next_tick.since(start)),
+        let longest = match has_work {
+            true => Duration::ZERO,
+            false => self.wake_time().duration_since(start),
         };
         let (mut now, mut had_events) = self.poll(longest)?;
         let end = now.after(nanos(EVENTS_FIRST));
@@ -238,6 +242,33 @@ impl Worker {
             self.publish_load();
         }
         Ok(())
+    }
+
+    /// When a wait without events ends. Sessions have their own timers, so they need few ticks.
+    #[inline]
+    fn wake_time(&self) -> Mono {
+        if self.needs_tick() {
+            return self.next_tick;
+        }
+        let latest = match self.conns.is_empty() {
+            true => self.next_round,
+            false => self.next_round.min(self.next_tick.after(LONGEST_REST)),
+        };
+        let timer = self.thread.timers.next_due().unwrap_or(latest);
+        timer.min(latest).max(self.next_tick)
+    }
+
+    /// Whether [`Worker::tick`] may have more to do than to begin a round.
+    #[inline]
+    fn needs_tick(&self) -> bool {
+        self.had_command
+            || !self.state.is_open()
+            || !self.login_slots.is_empty()
+            || !self.unlimited_logins.is_empty()
+            || self.connections() > self.conns.len()
+            || !self.arrivals.is_empty()
+            || !self.graceful_kicks.is_empty()
+            || self.sweep.is_under_way(self.keys_used)
     }
 
     fn drive_woken(&mut self, now: Mono) {
@@ -408,6 +439,7 @@ impl Worker {
     }
 
     fn tick(&mut self, now: Mono) {
+        self.had_command = false;
         self.resize_budget();
         let thread = &mut self.thread;
         thread.checks.tick(&mut *thread.io, now);
@@ -558,6 +590,7 @@ impl Worker {
     }
 
     fn read_commands(&mut self) {
+        self.had_command = true;
         for command in self.thread.link.commands.take() {
             match command {
                 ThreadCommand::Listen(number, fd, service) => {
@@ -626,6 +659,8 @@ impl Worker {
                     .check_places(None, &mut self.thread, clock::mono());
                 self.plan_check(None);
             }
+            // The next tick plans the checks.
+            SessionCommand::FollowSnapshot => {}
             SessionCommand::Trace(key) => self.with_relay(key, clock::mono(), Relay::join_trace),
             // A probe would hold up the session's move to the next process.
             SessionCommand::Probe(..) if self.state.departures_mut().is_some() => {}

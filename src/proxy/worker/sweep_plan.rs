@@ -79,9 +79,8 @@ impl SweepPlan {
     /// Plans the checks for what has changed since the last call. `keys`: the size of the table.
     pub fn update(&mut self, new: Arc<Snapshot>, renames: u32, keys: usize, now: Mono) {
         let old = replace(&mut self.snapshot, Arc::clone(&new));
-        let has_closed = old.open && !new.open || !old.handshaked && new.handshaked;
         let offset = replace(&mut self.clock_offset, clock_offset(now));
-        if has_closed || offset.abs_diff(self.clock_offset) > CLOCK_STEP {
+        if new.has_closed_since(&old) || offset.abs_diff(self.clock_offset) > CLOCK_STEP {
             self.add_all(keys);
         }
         if replace(&mut self.renames, renames) != renames {
@@ -111,6 +110,12 @@ impl SweepPlan {
     /// Whether the pass for new rules for names is unfinished.
     pub fn has_renamed(&self) -> bool {
         self.renamed_below > 0
+    }
+
+    /// Whether the slow sweep needs further ticks to reach the last of `keys`.
+    #[inline]
+    pub fn is_under_way(&self, keys: usize) -> bool {
+        self.next < keys
     }
 
     /// Whether a check is due, apart from the pass for new rules for names.
