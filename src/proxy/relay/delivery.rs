@@ -63,6 +63,15 @@ impl DeliveryWatch {
         self.rounds > 0 || self.confirmed != backend.sent as u16
     }
 
+    /// The backend has responded to all that it was sent, so the kernel need not be asked.
+    pub fn note_response(&mut self, backend: &Stream) {
+        // The limits of a stalled socket are restored by the next look.
+        if !self.is_stalled {
+            self.confirmed = backend.sent as u16;
+            self.rounds = 0;
+        }
+    }
+
     /// Whether the backend of the session `live` has been silent for too long. One that is only slow still acknowledges.
     /// Call it once a second: it counts rounds, and adapts the socket's limits.
     pub fn has_timed_out(

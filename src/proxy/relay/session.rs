@@ -246,6 +246,9 @@ impl Relay {
                 context,
             );
         }
+        if self.is_answered() {
+            self.delivery.note_response(&self.backend);
+        }
         let live = self.entered.live();
         self.delivery
             .keep_alive_if_lasting(&self.client.stream, &self.backend, live, context);
@@ -259,6 +262,11 @@ impl Relay {
             PlaceState::Settled => self.end_if_renamed(context),
             PlaceState::Open | PlaceState::Overdue => self.check_place(context),
         }
+    }
+
+    /// Whether the backend has responded to each byte. The scanner does not see a probe, nor the DONE of a half-close.
+    fn is_answered(&self) -> bool {
+        self.scanner.is_at_rest() && self.probe().is_none() && !self.client.has_finished()
     }
 
     /// For how long the rest of a TLS record has not come. A side may be held back while anything waits for the other.
