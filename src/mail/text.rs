@@ -2,17 +2,19 @@
 
 use std::fmt::Write as _;
 use std::net::IpAddr;
-use std::sync::LazyLock;
 
 /// Appends an address. Each login writes eight of them.
 pub(crate) fn push_ip(line: &mut String, ip: IpAddr) {
     match ip.to_canonical() {
         IpAddr::V4(ip) => {
-            static DOTTED: LazyLock<[String; 256]> =
-                LazyLock::new(|| std::array::from_fn(|octet| format!("{octet}.")));
-            let dotted = &*DOTTED;
             for octet in ip.octets() {
-                line.push_str(&dotted[usize::from(octet)]);
+                for place in [100, 10] {
+                    if octet >= place {
+                        line.push(char::from(b'0' + octet / place % 10));
+                    }
+                }
+                line.push(char::from(b'0' + octet % 10));
+                line.push('.');
             }
             line.pop();
         }

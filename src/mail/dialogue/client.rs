@@ -146,7 +146,7 @@ pub(crate) struct ClientContext {
     /// In the greeting of POP3, if clients may use APOP (RFC 1939): `<…@host>`.
     pub timestamp: Option<String>,
     /// What a proxy has said of its client.
-    pub forwarded: Option<Forwarded>,
+    pub forwarded: Option<Box<Forwarded>>,
     /// How many proxies may come from here on, this one among them, as a client says that may say nothing else.
     pub ttl: Option<u8>,
     /// The first name from `ID`, with [`Offer::keeps_client_id`].

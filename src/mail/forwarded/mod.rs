@@ -118,7 +118,7 @@ impl Forwarded {
 }
 
 /// Takes the list of ID: names and values in turn. Only a connection's first one counts, as in Dovecot.
-pub fn hear_id(said: &mut Option<Forwarded>, list: &[Secret]) -> Heard {
+pub fn hear_id(said: &mut Option<Box<Forwarded>>, list: &[Secret]) -> Heard {
     if said.is_some() {
         return Heard::Taken;
     }
@@ -152,7 +152,7 @@ pub fn ttl_of_id(list: &[Secret]) -> Option<u8> {
 
 /// Takes the words behind XCLIENT.
 pub fn hear_xclient(
-    said: &mut Option<Forwarded>,
+    said: &mut Option<Box<Forwarded>>,
     words: impl Iterator<Item: AsRef<[u8]>>,
 ) -> Heard {
     hear(said, |forwarded| {
@@ -166,7 +166,10 @@ pub fn hear_xclient(
 }
 
 /// Keeps what `note` has noted, unless it fails.
-fn hear(said: &mut Option<Forwarded>, note: impl FnOnce(&mut Forwarded) -> Option<()>) -> Heard {
+fn hear(
+    said: &mut Option<Box<Forwarded>>,
+    note: impl FnOnce(&mut Forwarded) -> Option<()>,
+) -> Heard {
     let mut forwarded = said.clone().unwrap_or_default();
     if note(&mut forwarded).is_none() {
         return Heard::Invalid;

@@ -62,7 +62,7 @@ impl Front {
 
     /// What a proxy that may do so has said of its client.
     pub(crate) fn forwarded(&self) -> Option<&Forwarded> {
-        self.talk.forwarded.as_ref()
+        self.talk.forwarded.as_deref()
     }
 
     /// What a client that may not name others has said of the number of proxies that may follow.

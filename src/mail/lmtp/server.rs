@@ -72,7 +72,7 @@ pub struct Lmtp {
     input: Input,
     mode: Mode,
     replies: Replies,
-    forwarded: Option<Forwarded>,
+    forwarded: Option<Box<Forwarded>>,
     transaction: Option<Transaction>,
     overdue: Overdue,
     incoming: Option<Incoming>,

@@ -274,3 +274,9 @@ impl Login {
             .has_turn(&mut self.session, self.client.token(), context)
     }
 }
+
+/// Each login is copied once and wiped once. Above this size glibc takes `rep stosb`, which valgrind counts by the byte.
+#[test]
+fn a_login_does_not_grow() {
+    assert!(size_of::<Login>() <= 2040, "{}", size_of::<Login>());
+}
