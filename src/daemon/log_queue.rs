@@ -190,6 +190,8 @@ struct Output<W> {
 impl<W: FnMut(&[u8]) -> io::Result<()>> Output<W> {
     /// Runs until the process ends.
     fn run(mut self, items: &Receiver<Item>) {
+        // On a shared CPU a client gets its response first, and its log line then.
+        threads::stop_preempting();
         let mut recent = RecentLines::default();
         loop {
             if items.is_empty() {

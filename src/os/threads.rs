@@ -74,6 +74,17 @@ pub fn run_on(cpus: Cpus) {
     let _ = sched_setaffinity(None, &set);
 }
 
+/// From now on a wake-up of the calling thread preempts no other thread. Its share of the CPU stays the same.
+pub fn stop_preempting() {
+    let parameters = libc::sched_param { sched_priority: 0 };
+    // SAFETY: the calls only read `parameters`. A policy of the operator stays, and so does any where this is denied.
+    unsafe {
+        if libc::sched_getscheduler(0) == libc::SCHED_OTHER {
+            libc::sched_setscheduler(0, libc::SCHED_BATCH, &raw const parameters);
+        }
+    }
+}
+
 /// Runs `work` on a new thread. The kernel shows the first 15 bytes of `name`.
 ///
 /// # Errors
