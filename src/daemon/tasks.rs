@@ -16,8 +16,8 @@ use tokio::io::unix::AsyncFd;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::{LocalSet, spawn_blocking, spawn_local};
 
-use homing_os::executor;
 use homing_os::threads::{self, Cpus};
+use homing_os::{clock, executor};
 
 /// Where tasks run.
 pub enum Tasks {
@@ -81,6 +81,12 @@ pub async fn sleep(time: Duration) {
     }
 }
 
+/// Waits for the next multiple of `period` on the monotonic clock. So periodic tasks share their wake-ups.
+pub async fn next_period(period: Duration) {
+    let period = clock::nanos(period);
+    sleep(Duration::from_nanos(period - clock::mono().0 % period)).await;
+}
+
 /// Has another thread do work that blocks. `None`: it panicked.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     if is_plain() {
@@ -115,7 +121,6 @@ mod tests {
     use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockType, recv, send, socketpair};
 
     use super::*;
-    use homing_os::clock;
     use homing_os::wake::Wake;
 
     /// With io_uring, and without. Each on a thread of its own, which they bind to a CPU.

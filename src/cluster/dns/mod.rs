@@ -100,7 +100,7 @@ impl Dns {
     }
 
     /// Notices the first named backend or server, which a command or a reload may add, and saves what the resolver has
-    /// learnt. Must be called several times a second. Never waits, and repeats what has failed.
+    /// learnt. Must be called each second. Never waits, and repeats what has failed.
     pub fn poll(&mut self) {
         self.watch_backends();
         if !self.watches_servers

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::Shared;
-use crate::tasks::sleep;
+use crate::tasks::next_period;
 use homing_certificates::watch::{CertificateInUse, Impact, Purpose, Reporter};
 use homing_cluster::ring_tls::Certificates;
 use homing_core::{Mono, Wall};
@@ -47,7 +47,7 @@ pub(super) async fn warn_daily(shared: Rc<Shared>) {
                 now
             });
         }
-        sleep(PAUSE).await;
+        next_period(PAUSE).await;
     }
 }
 

@@ -6,18 +6,19 @@ use std::time::Duration;
 
 use super::{STATUS_PAUSE, Shared};
 use crate::dovecot_master::StatusReporter;
-use crate::tasks::sleep;
+use crate::tasks::{next_period, sleep};
 use crate::watchdog::Watchdog;
 use homing_core::ring::Input;
 use homing_core::users::SHARDS;
 use homing_os::clock;
 use homing_proxy::capacity::KernelLimits;
 
-/// Every shard is swept once in this many rounds of [`SWEEP_PAUSE`].
-const SWEEP_ROUNDS: usize = 40;
-const SWEEP_PAUSE: Duration = Duration::from_millis(250);
+/// Every shard is swept once in this time.
+const SWEEP_PERIOD: Duration = Duration::from_secs(10);
+/// A larger table is swept in more and shorter rounds, since the ring thread has the same CPU.
+const SMALL_TABLE: u64 = 1_000_000;
 
-const KERNEL_LIMITS_INTERVAL: Duration = Duration::from_secs(2);
+const KERNEL_LIMITS_INTERVAL: Duration = Duration::from_secs(4);
 
 /// Reads the kernel's limits for the status and the metrics.
 pub(super) async fn watch_kernel_limits(shared: Rc<Shared>) {
@@ -26,7 +27,7 @@ pub(super) async fn watch_kernel_limits(shared: Rc<Shared>) {
             .own
             .host_limits
             .note_kernel_limits(KernelLimits::read());
-        sleep(KERNEL_LIMITS_INTERVAL).await;
+        next_period(KERNEL_LIMITS_INTERVAL).await;
     }
 }
 
@@ -34,11 +35,16 @@ pub(super) async fn watch_kernel_limits(shared: Rc<Shared>) {
 /// and what the resolver has learnt of host names.
 pub(super) async fn sweep(shared: Rc<Shared>) {
     let mut swept = 0;
+    let user_table = shared.lookups.user_table();
     while !shared.stop.get() {
-        sleep(SWEEP_PAUSE).await;
+        let rounds = if user_table.users() <= SMALL_TABLE {
+            10
+        } else {
+            40
+        };
+        next_period(SWEEP_PERIOD / rounds).await;
         shared.dns.borrow_mut().poll();
-        let user_table = shared.lookups.user_table();
-        let shards = SHARDS.div_ceil(SWEEP_ROUNDS);
+        let shards = SHARDS.div_ceil(rounds as usize);
         user_table.sweep(shards, clock::wall());
         swept += shards;
         if swept >= SHARDS {

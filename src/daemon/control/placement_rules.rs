@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::Shared;
-use crate::tasks::sleep;
+use crate::tasks::next_period;
 use homing_cluster::messages::ring::{RulesError, RulesQuestion};
 use homing_cluster::ring_io::standbys;
 use homing_core::placement_rules::RulesGate;
@@ -33,7 +33,7 @@ pub(super) async fn watch(shared: Rc<Shared>) {
     while !shared.stop.get() {
         let gate = shared.lookups.user_table().snapshot().rules_gate;
         shared.own.presence.set_waiting(gate == RulesGate::Blocked);
-        sleep(if gate == RulesGate::Open {
+        next_period(if gate == RulesGate::Open {
             PAUSE
         } else {
             SHORT_PAUSE

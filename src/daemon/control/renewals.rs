@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::{Apply, Shared};
-use crate::tasks::sleep;
+use crate::tasks::next_period;
 use homing_settings::{Config, Loaded};
 
 /// How often the links are followed.
@@ -63,6 +63,6 @@ pub(super) async fn watch(shared: Rc<Shared>, mut targets: SecretTargets, apply:
                 shared.publish(reloaded, None);
             }
         }
-        sleep(PAUSE).await;
+        next_period(PAUSE).await;
     }
 }
