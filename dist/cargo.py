@@ -99,7 +99,9 @@ def pgo_flags() -> list[str]:
     if not file.exists() or file.read_bytes() != profile:
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_bytes(profile)
-    return [f"-Cprofile-use={file}"]
+    # The hot code lies together, and without its cold blocks. A request that wakes the proxy alone finds cold caches.
+    layout = ["-Cllvm-args=-enable-split-machine-functions", "-Clink-arg=-Wl,-z,keep-text-section-prefix"]
+    return [f"-Cprofile-use={file}", *layout]
 
 
 def main() -> None:
