@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterator
 import figures
 import proxy_rig
 import proxy_targets
-from proxy_rig import BACKENDS, Running, Target, cpu
+from proxy_rig import BACKENDS, Running, Target, cpu, wake_ups
 from proxy_targets import RELAY
 
 HEADING = "## An ordinary load"
@@ -76,18 +76,21 @@ def load(program: pathlib.Path, addresses: list[str], has_tls: bool) -> Iterator
 
 @dataclasses.dataclass
 class Measurement:
-    """The running proxies, and the microseconds that they have cost."""
+    """The running proxies, and what they have cost. Times are in microseconds."""
 
     proxies: dict[str, Running]
     cpu_time: Rounds = dataclasses.field(default_factory=lambda: collections.defaultdict(list))
+    wakes: Rounds = dataclasses.field(default_factory=lambda: collections.defaultdict(list))
     added: Rounds = dataclasses.field(default_factory=lambda: collections.defaultdict(list))
 
     @contextlib.contextmanager
     def one_round(self, row: str, count: int) -> Iterator[None]:
-        before = {name: cpu(proxy.process.pid) for name, proxy in self.proxies.items()}
+        pids = {name: proxy.process.pid for name, proxy in self.proxies.items()}
+        before = {name: (cpu(pid), wake_ups(pid)) for name, pid in pids.items()}
         yield
-        for name, proxy in self.proxies.items():
-            self.cpu_time[row, name].append((cpu(proxy.process.pid) - before[name]) / count * 1e6)
+        for name, (seconds, wakes) in before.items():
+            self.cpu_time[row, name].append((cpu(pids[name]) - seconds) / count * 1e6)
+            self.wakes[row, name].append((wake_ups(pids[name]) - wakes) / count)
 
     def requests(self, row: Row, do: Callable[[str], Latencies], rounds: int) -> None:
         """The first address of the clients must be that of a backend."""
@@ -145,7 +148,9 @@ def tables(builds: list[Target], names: set[str], rounds: int, program: pathlib.
     rows.append([IDLE, *medians(found.cpu_time, IDLE, proxies, "{:.0f} µs"), *[""] * (len(compared) + 2)])
     head = ["CPU time", *proxies, *(f"Homing / {name}" for name in compared), "at most", "reached"]
     delays = [[row, *medians(found.added, row, proxies, "{:+.0f} µs")] for row, name in found.added if name == "homing"]
-    return f"{figures.table(head, rows)}\n\n{figures.table(['added to an answer', *proxies], delays)}"
+    wakes = [[row[0], *medians(found.wakes, row[0], proxies, "{:.1f}")] for row in rows]
+    return "\n\n".join([figures.table(head, rows), figures.table(["added to an answer", *proxies], delays),
+                        figures.table(["wake-ups, in all threads", *proxies], wakes)])
 
 
 def write(text: str, rounds: int) -> None:

@@ -119,13 +119,20 @@ def below(root: int) -> set[int]:
     return found
 
 
+def scheduler_total(root: int, column: int) -> int:
+    """The sum of a column of `schedstat` over a process, its children and their threads."""
+    files = (file for pid in below(root) for file in pathlib.Path(f"/proc/{pid}/task").glob("*/schedstat"))
+    return sum(int(file.read_text().split()[column]) for file in files)
+
+
 def cpu(root: int) -> float:
     """Seconds that a process, its children and their threads have used."""
-    nanoseconds = 0
-    for pid in below(root):
-        for thread in pathlib.Path(f"/proc/{pid}/task").glob("*/schedstat"):
-            nanoseconds += int(thread.read_text().split()[0])
-    return nanoseconds / 1e9
+    return scheduler_total(root, 0) / 1e9
+
+
+def wake_ups(root: int) -> int:
+    """How often the threads of a process and its children have got a CPU, after a wait or a preemption."""
+    return scheduler_total(root, 2)
 
 
 def memory(root: int) -> int:
