@@ -105,6 +105,11 @@ impl Exchange {
         self.is_exact() && self.activity() != Activity::Busy
     }
 
+    /// See [`super::Scanner::is_answered`].
+    pub fn is_answered(&self) -> bool {
+        self.is_at_rest() && self.tagless_lines == 0
+    }
+
     /// Whether the client's next byte begins a command that no open one depends on.
     pub fn is_before_command(&self) -> bool {
         self.is_exact() && self.sending == Sending::Nothing && self.pending == Pending::Nothing

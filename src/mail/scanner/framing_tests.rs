@@ -281,6 +281,25 @@ fn a_spare_line_end_does_not_cost_the_wake_up_line() {
 }
 
 #[test]
+fn a_session_is_answered_only_when_each_line_has_its_response() {
+    for (protocol, line, response) in [
+        (Imap, "a NOOP\r\n", "a OK\r\n"),
+        (Imap, "a IDLE\r\n", "+ idling\r\n"),
+        (Imap, "\r\n", "* BAD No tag\r\n"),
+        (Imap, " a NOOP\r\n", "* BAD No tag\r\n"),
+        (Pop3, "\r\n", "-ERR Unknown\r\n"),
+        (ManageSieve, "\r\n", "NO\r\n"),
+        (Submission, "\r\n", "500 Unknown\r\n"),
+    ] {
+        let mut scanner = Scanner::new(protocol, DOVECOT);
+        scanner.scan_client(&mut Vec::from(line)).unwrap();
+        assert!(!scanner.is_answered(), "{protocol:?} {line:?}");
+        scanner.scan_backend(response.as_bytes()).unwrap();
+        assert!(scanner.is_answered(), "{protocol:?} {line:?}");
+    }
+}
+
+#[test]
 fn the_reason_for_an_end_stands_between_two_responses() {
     for (protocol, dialogue, start) in [
         (Imap, "a NOOP\r\n|* 1 EXISTS\r\n", Some("* BYE XCLIENT is")),

@@ -177,6 +177,14 @@ impl Scanner {
         }
     }
 
+    /// Whether the backend has responded to each line that it was sent, also to one that is no command.
+    pub fn is_answered(&self) -> bool {
+        match &self.framing {
+            Framing::Commands(scanner) => scanner.exchange.is_answered(),
+            Framing::Smtp(scanner) => scanner.is_at_rest(),
+        }
+    }
+
     /// Whether a submission backend's first reply after the login was 421, as Dovecot's is when its relay is down.
     #[inline]
     pub fn began_with_421(&self) -> bool {

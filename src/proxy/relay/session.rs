@@ -266,7 +266,7 @@ impl Relay {
 
     /// Whether the backend has responded to each byte. The scanner does not see a probe, nor the DONE of a half-close.
     fn is_answered(&self) -> bool {
-        self.scanner.is_at_rest() && self.probe().is_none() && !self.client.has_finished()
+        self.scanner.is_answered() && self.probe().is_none() && !self.client.has_finished()
     }
 
     /// For how long the rest of a TLS record has not come. A side may be held back while anything waits for the other.

@@ -252,6 +252,8 @@ impl Worker {
         }
         let latest = match self.conns.is_empty() {
             true => self.next_round,
+            // The lapse of a lease wakes nobody.
+            false if self.thread.placement.permit().is_lease() => self.next_tick,
             false => self.next_round.min(self.next_tick.after(LONGEST_REST)),
         };
         let timer = self.thread.timers.next_due().unwrap_or(latest);
