@@ -92,9 +92,8 @@ fn logins_work_after_each_step_of_a_renewal() {
     step("true");
     step(&block("docs/guides/backend-tls.md", "bash", "new.pem > "));
     assert!(!homing.log().contains("the TLS check"), "{}", homing.log());
-    assert!(
-        !dovecot.log_text().contains("Error"),
-        "{}",
-        dovecot.log_text()
-    );
+    // Dovecot's reload removes its auth socket for a moment, and any connection in that moment logs this.
+    let is_error = |line: &str| line.contains("Error") && !line.contains("connect(login) failed");
+    let log = dovecot.log_text();
+    assert!(!log.lines().any(is_error), "{log}");
 }
