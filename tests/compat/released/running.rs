@@ -352,6 +352,10 @@ fn results(homing: &Homing) -> Facts {
     fs::write(&users, "user1\nuser2\n").expect("a list of users");
     let mut facts = Facts::default();
     for words in DOCUMENTS {
+        if words == "drain --status" {
+            // Only a running drain has an end, and on a busy machine the one before is over by now.
+            command(homing, "backend drain 127.61.0.11 --within 1h");
+        }
         let text = command(
             homing,
             &format!("{words} --json").replace("@USERS@", &users.display().to_string()),
