@@ -58,7 +58,12 @@ impl LineScanner {
     /// The last bytes that were read, in upper case. One space stands for each run of blanks and control characters
     /// between words.
     pub fn recent(&self) -> &[u8] {
-        self.recent.trim_ascii()
+        // A short command leaves most of it blank, and `trim_ascii` takes a byte at a time.
+        let mut recent = &self.recent[..];
+        while let Some(rest) = recent.strip_prefix(b"    ") {
+            recent = rest;
+        }
+        recent.trim_ascii()
     }
 
     /// Reads up to the next mark. Returns how many bytes that were; without a mark they were all.
