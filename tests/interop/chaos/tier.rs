@@ -96,6 +96,7 @@ impl Proxies {
                 |number| backend(number as u8 + 1),
             )
             .unset("user")
+            .unset("group")
             .set("auth_login_path", &format!("{auth:?}"))
             .set("director_user_expire", "\"60 s\"")
             .set("cores", "1")

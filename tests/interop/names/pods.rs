@@ -89,6 +89,7 @@ impl Cluster {
         fs::write(&secret, SECRET).unwrap();
         let tier = builder
             .unset("user")
+            .unset("group")
             .set("director_mail_servers", "\"10.2.0.1-10.2.0.4\"")
             .set("director_servers", &servers(listed))
             .set("director_ring_secret_file", &format!("{secret:?}"))

@@ -7,6 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use super::{SOON, clock, wait_for, wait_until};
@@ -168,12 +169,27 @@ impl Site {
     }
 }
 
-/// Serves as `nobody` if the test runs as root, since a process with mail listeners may not stay root.
+/// Serves as [`serving_user`] if the test runs as root, since a process with mail listeners may not stay root.
 pub fn without_root(site: Site) -> Site {
     match nix::unistd::geteuid().is_root() {
-        true => site.set("user", "\"nobody\""),
+        true => site
+            .set("user", &format!("\"{}\"", serving_user()))
+            .set("group", "\"65534\""),
         false => site,
     }
+}
+
+/// A user ID without an account, for the proxies of this test.
+///
+/// Newer kernels charge an io_uring to its user, and the default 8 MiB of locked memory hold five proxies. If all tests
+/// had one user, most of them would serve by epoll.
+pub fn serving_user() -> u32 {
+    static TESTS: AtomicU32 = AtomicU32::new(0);
+    thread_local! {
+        // Nextest runs each test in a process, and cargo in a thread. A container has no IDs above 65535.
+        static USER: u32 = 40_000 + (std::process::id() + TESTS.fetch_add(1, Ordering::Relaxed)) % 20_000;
+    }
+    USER.with(|user| *user)
 }
 
 /// Lets the user who serves read and write in the directory.

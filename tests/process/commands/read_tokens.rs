@@ -6,11 +6,10 @@ use std::thread;
 use std::time::Duration;
 
 use homing_kit::http_client::{At, Request};
+use homing_kit::standalone::homing::serving_user;
 use homing_kit::tier::Tier;
 
 const TOKEN: &str = "0123456789abcdef0123456789abcdef0123456789abcdef";
-/// The user that a proxy becomes if root starts it.
-const NOBODY: u32 = 65534;
 /// More than the ring follows of one proxy in 5 s.
 const QUERIES: usize = 300;
 
@@ -28,7 +27,7 @@ fn commands_work_at_all_proxies_while_a_read_token_polls_one() {
             let tokens = settings.path("tokens");
             fs::set_permissions(&tokens, Permissions::from_mode(0o600)).unwrap();
             if nix::unistd::geteuid().is_root() {
-                chown(&tokens, Some(NOBODY), None).unwrap();
+                chown(&tokens, Some(serving_user()), None).unwrap();
             }
             settings
         })

@@ -6,6 +6,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
+use homing_kit::drivers::proxies_get_io_uring;
 use homing_kit::seccomp;
 use nix::sys::signal::Signal;
 
@@ -21,7 +22,10 @@ const MESSAGE: &[u8] = b"Subject: hello\r\n\r\nhello\r\n";
 /// A proxy that writes every message to the spool, and has threads for Dovecot's login processes.
 fn site() -> (Tier<LmtpBackend>, Site) {
     let tier = lmtp_tier(2).set("lmtp_spool_memory", "0").without_proxies();
-    let site = tier.settings(0).listen_unix("login", "login-socket");
+    let mut site = tier.settings(0).listen_unix("login", "login-socket");
+    if !proxies_get_io_uring() {
+        site.change("io_driver", "\"epoll\"");
+    }
     (tier, site)
 }
 
@@ -31,10 +35,6 @@ fn probing(site: &Site) -> Command {
     let mut command = site.command();
     command.env("HOMING_SANDBOX_PROBE", "1");
     command
-}
-
-fn has_io_uring() -> bool {
-    homing::daemon::preflight::io_uring().is_ok()
 }
 
 /// Waits for this try of a thread, and returns the name of its error, or `ok`.
@@ -90,7 +90,7 @@ fn layers(site: &Site) -> BTreeMap<String, bool> {
 /// The layers of a process in which these are not in force.
 fn all_but(missing: &[&str]) -> BTreeMap<String, bool> {
     let all = ["no_new_privs", "landlock", "seccomp"].into_iter();
-    let all = all.chain(has_io_uring().then_some("io_uring"));
+    let all = all.chain(proxies_get_io_uring().then_some("io_uring"));
     all.map(|it| (it.to_owned(), !missing.contains(&it)))
         .collect()
 }
@@ -118,7 +118,7 @@ fn serving_threads_open_no_file_run_no_program_and_use_no_other_operation() {
             assert_eq!(result(&log, thread, "write"), denied, "{thread}");
             assert_eq!(result(&log, thread, "run"), "ENOSYS", "{thread}");
             assert_eq!(result(&log, thread, "new-ring"), "ENOSYS", "{thread}");
-            if has_ring && has_io_uring() {
+            if has_ring && proxies_get_io_uring() {
                 assert_eq!(result(&log, thread, "operation"), "EACCES", "{thread}");
             }
         }
@@ -144,7 +144,7 @@ fn a_refusal_of_any_layer_fails_the_test_in_which_it_occurs() {
         assert_eq!(result(&log, "mail-0", "open"), "ENOSYS");
         assert_eq!(result(&log, "http", "open"), "EACCES");
         assert_eq!(result(&log, "mail-0", "new-ring"), "ENOSYS");
-        if has_io_uring() {
+        if proxies_get_io_uring() {
             assert_eq!(result(&log, "mail-0", "operation"), "EACCES");
         }
         return;
@@ -162,7 +162,7 @@ fn a_refusal_of_any_layer_fails_the_test_in_which_it_occurs() {
         r#"to open "/dev/null" in thread "mail-spool""#.to_owned(),
         format!(r#"call {} in thread "mail-0""#, libc::SYS_io_uring_setup),
     ];
-    if has_io_uring() {
+    if proxies_get_io_uring() {
         refusals.push(r#"an operation of io_uring in thread "mail-0""#.to_owned());
     }
     for refusal in refusals {
@@ -191,8 +191,8 @@ fn without_the_sandbox_the_same_tries_succeed() {
     assert!(deliver(&mut connect(&tier), "ann", MESSAGE).starts_with("250 "));
     for (thread, _, has_ring) in THREADS {
         let mut tries = vec!["open", "write", "run"];
-        tries.extend(has_io_uring().then_some("new-ring"));
-        tries.extend((has_ring && has_io_uring()).then_some("operation"));
+        tries.extend(proxies_get_io_uring().then_some("new-ring"));
+        tries.extend((has_ring && proxies_get_io_uring()).then_some("operation"));
         for what in tries {
             assert_eq!(
                 result(&|| proxy.log(), thread, what),

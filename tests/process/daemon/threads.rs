@@ -12,6 +12,7 @@ use nix::unistd::{Pid, mkfifo};
 
 use crate::process::rig::stage::{Ground, Stage, lone, lone_site, open_to_all};
 use crate::process::tls::backend_verification::Authority;
+use homing_kit::drivers::proxies_get_io_uring;
 use homing_kit::imap_backend::Backend;
 use homing_kit::networks::Network;
 use homing_kit::standalone::client::Client;
@@ -53,7 +54,7 @@ fn faults(pid: u32, has_lookups: bool) -> Vec<String> {
     let mut executors: Vec<usize> = pinned.values().copied().collect();
     helpers.sort_unstable();
     executors.sort_unstable();
-    if helpers != executors && homing::daemon::preflight::io_uring().is_ok() {
+    if helpers != executors && proxies_get_io_uring() {
         faults.push(format!("executors on {helpers:?}"));
     }
     for (name, cpu) in pinned {

@@ -6,7 +6,6 @@ use std::process::Command;
 
 use crate::process::rig::stage::{Ground, http, lone, open_to_all, order};
 use crate::process::tls::certificates::{make, with_certificates};
-use homing_kit::drivers::io_uring_is_refused;
 use homing_kit::imap_backend::{Backend, OFFER};
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::homing::{PROGRAM, run};
@@ -136,9 +135,11 @@ fn a_scan_without_room_leaves_out_new_certificates_and_takes_renewals() {
     let ground = ground();
     let live = tempfile::tempdir().unwrap();
     make(live.path(), "old.example");
-    // These cores bring the cap above 128 MiB, of which 8 stay free. By epoll each takes less memory.
-    let cores = if io_uring_is_refused() { "48" } else { "20" };
-    let site = with_certificates(lone(ground.site), live.path()).set("cores", cores);
+    // These cores bring the cap above 128 MiB, of which 8 stay free. Their io_urings would exceed the default limit of
+    // locked memory.
+    let site = with_certificates(lone(ground.site), live.path())
+        .set("cores", "48")
+        .set("io_driver", "\"epoll\"");
     open_to_all(&site);
     let proxy = site.start();
     let shown = |name| Client::connect(ground.imap).0.start_tls(name).1;

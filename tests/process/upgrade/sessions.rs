@@ -387,8 +387,8 @@ mod interop {
         let (site, own) = (&rig.tier.proxies[0].site, rig.tier.proxy_ip(0));
         // The keeper trusts no directory that all can write to. The process that dies must remove a file there.
         std::fs::set_permissions(site.path(""), Permissions::from_mode(0o1777)).unwrap();
-        let nobody = nix::unistd::User::from_name("nobody").unwrap().unwrap();
-        nix::unistd::chown(&site.path("crash"), Some(nobody.uid), None).unwrap();
+        let user = homing_kit::standalone::homing::serving_user();
+        std::os::unix::fs::chown(site.path("crash"), Some(user), None).unwrap();
         std::fs::write(site.config(), site.text().replace(":1143", ":143")).unwrap();
         rig.line().signal(Signal::SIGUSR2);
         let old = rig.line().follow_log(" mail session");

@@ -7,8 +7,8 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::Path;
 use std::process::Command;
 
+use homing_kit::standalone::homing::serving_user;
 use homing_kit::tier::{Builder, Tier};
-use nix::unistd::User;
 
 use crate::interop::http::browser::Browser;
 use crate::interop::http::page::open_at;
@@ -23,10 +23,7 @@ pub const ASKED: usize = 0;
 fn install(path: &Path, text: &str) -> String {
     fs::write(path, text).expect("a file");
     fs::set_permissions(path, Permissions::from_mode(0o600)).expect("chmod");
-    let nobody = User::from_name("nobody")
-        .expect("users")
-        .expect("the user nobody");
-    chown(path, Some(nobody.uid.as_raw()), None).expect("the tests run as root");
+    chown(path, Some(serving_user()), None).expect("the tests run as root");
     format!("{path:?}")
 }
 
