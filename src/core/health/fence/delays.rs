@@ -30,6 +30,8 @@ pub(super) struct BootTime {
     last_shared: BTreeMap<Probe, Mono>,
     /// Set once, when this proxy first votes against the backend. Another shared failure does not extend it.
     ends: Option<Mono>,
+    /// Since when the backend has looked full, if that began with the shared failure.
+    looks_full: Option<Mono>,
 }
 
 impl BootTime {
@@ -54,7 +56,7 @@ impl Health {
     /// Notes the backends of shared failures, and starts the time of those that still fail afterwards.
     pub(in crate::health) fn grant_boot_times(&mut self, view: &View) {
         let mut times = std::mem::take(&mut self.fence.boot_times);
-        if let Some(since) = self.mistaken_since(&times) {
+        if let Some(since) = self.mistaken_since(&mut times) {
             times.retain(|_, time| time.began < since);
         }
         for probe in self.shared_failures.left_out() {
@@ -67,6 +69,7 @@ impl Health {
                 began: self.now,
                 last_shared: BTreeMap::new(),
                 ends: has_failed_before.then_some(self.now),
+                looks_full: None,
             });
             time.last_shared.insert(probe, self.now);
         }
@@ -80,15 +83,18 @@ impl Health {
     }
 
     /// Since when a backend has counted for a shared failure, although it is only full. Its first probes fail like those
-    /// of a dead one.
-    fn mistaken_since(&self, times: &BTreeMap<BackendId, BootTime>) -> Option<Mono> {
-        let mistaken = times.iter().filter(|&(&id, time)| {
-            self.watches_of(id).any(|(&probe, watch)| {
-                let rhythm = self.policy.checks[probe.check].rhythm;
-                self.is_full(probe, watch) && self.now.since(time.began) < rhythm.detection_time()
-            })
+    /// of a dead one. A backend that has just returned looks full too, so a further probe must fail.
+    fn mistaken_since(&self, times: &mut BTreeMap<BackendId, BootTime>) -> Option<Mono> {
+        let mistaken = times.iter_mut().filter_map(|(&id, time)| {
+            let mut watches = self.watches_of(id);
+            let looked_full = time.looks_full.take();
+            let (probe, watch) = watches.find(|(probe, watch)| self.is_full(**probe, watch))?;
+            let rhythm = self.policy.checks[probe.check].rhythm;
+            let is_early = self.now.since(time.began) < rhythm.detection_time();
+            time.looks_full = looked_full.or(is_early.then_some(self.now));
+            (watch.probed? > time.looks_full?).then_some(time.began)
         });
-        mistaken.map(|(_, time)| time.began).min()
+        mistaken.min()
     }
 
     /// An operator who lowers the floor wants the failed backends replaced now.

@@ -268,3 +268,22 @@ fn an_operators_drain_or_weight_outlasts_the_overload() {
         assert_eq!(world.weight(2), weight);
     }
 }
+
+/// A backend that has just returned shows life before its next probe passes, as a full one does.
+#[test]
+fn an_early_return_from_a_shared_failure_leaves_the_others_their_boot_time() {
+    for ticks in 8..12 {
+        let mut world = super::fence::tier(3, 2);
+        world.let_fence_succeed(1);
+        (1..=2).for_each(|backend| world.freeze(backend));
+        world.run_ticks(ticks);
+        world.greet(2);
+        for node in &mut world.nodes {
+            node.sessions.insert(ip(2));
+        }
+        world.run(60);
+        assert_eq!(world.runners().len(), 0, "after {ticks} ticks");
+        world.run(260);
+        assert_eq!(world.down(0), [1], "after {ticks} ticks");
+    }
+}
