@@ -56,7 +56,10 @@ impl Health {
     /// Notes the backends of shared failures, and starts the time of those that still fail afterwards.
     pub(in crate::health) fn grant_boot_times(&mut self, view: &View) {
         let mut times = std::mem::take(&mut self.fence.boot_times);
-        if let Some(since) = self.mistaken_since(&mut times) {
+        for (&id, time) in &mut times {
+            time.looks_full = self.looks_full_since(id, time);
+        }
+        if let Some(since) = self.mistaken_since(&times) {
             times.retain(|_, time| time.began < since);
         }
         for probe in self.shared_failures.left_out() {
@@ -82,19 +85,29 @@ impl Health {
         self.fence.boot_times = times;
     }
 
-    /// Since when a backend has counted for a shared failure, although it is only full. Its first probes fail like those
-    /// of a dead one. A backend that has just returned looks full too, so a further probe must fail.
-    fn mistaken_since(&self, times: &mut BTreeMap<BackendId, BootTime>) -> Option<Mono> {
-        let mistaken = times.iter_mut().filter_map(|(&id, time)| {
-            let mut watches = self.watches_of(id);
-            let looked_full = time.looks_full.take();
-            let (probe, watch) = watches.find(|(probe, watch)| self.is_full(**probe, watch))?;
+    /// The checks by which a backend looks full.
+    fn full_watches(&self, id: BackendId) -> impl Iterator<Item = (&Probe, &Watch)> {
+        self.watches_of(id)
+            .filter(|(probe, watch)| self.is_full(**probe, watch))
+    }
+
+    /// The next value of [`BootTime::looks_full`].
+    fn looks_full_since(&self, id: BackendId, time: &BootTime) -> Option<Mono> {
+        self.full_watches(id).find_map(|(probe, _)| {
             let rhythm = self.policy.checks[probe.check].rhythm;
             let is_early = self.now.since(time.began) < rhythm.detection_time();
-            time.looks_full = looked_full.or(is_early.then_some(self.now));
-            (watch.probed? > time.looks_full?).then_some(time.began)
+            time.looks_full.or(is_early.then_some(self.now))
+        })
+    }
+
+    /// Since when a backend has counted for a shared failure, although it is only full. Its first probes fail like those
+    /// of a dead one. A backend that has just returned looks full too, so a further probe must fail.
+    fn mistaken_since(&self, times: &BTreeMap<BackendId, BootTime>) -> Option<Mono> {
+        let mistaken = times.iter().filter(|&(&id, time)| {
+            let mut watches = self.full_watches(id);
+            time.looks_full.is_some() && watches.any(|(_, watch)| watch.probed > time.looks_full)
         });
-        mistaken.min()
+        mistaken.map(|(_, time)| time.began).min()
     }
 
     /// An operator who lowers the floor wants the failed backends replaced now.

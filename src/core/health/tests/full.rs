@@ -287,3 +287,23 @@ fn an_early_return_from_a_shared_failure_leaves_the_others_their_boot_time() {
         assert_eq!(world.down(0), [1], "after {ticks} ticks");
     }
 }
+
+/// The first check is slow, so only the second one shows in time that the backend is full.
+#[test]
+fn any_check_shows_that_a_crash_beside_a_full_backend_is_no_shared_failure() {
+    let mut policy = super::fence::fencing();
+    policy.checks.push(policy.checks[0].clone());
+    policy.checks[0].rhythm.interval = 30 * Mono::SECOND;
+    for start in 62..92 {
+        let mut world = World::new(1, 2, &policy);
+        world.nodes[0].ungreeted_checks = 2;
+        world.run(start);
+        (1..=2).for_each(|backend| world.freeze(backend));
+        world.run(2);
+        world.fill(2);
+        world.run(SOON);
+        let health = &world.nodes[0].health;
+        assert_eq!(health.verdict(ip(1)).0, Verdict::Failed);
+        assert_eq!(health.own_fence_delay(ip(1)), None, "after {start} s");
+    }
+}

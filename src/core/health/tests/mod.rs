@@ -86,8 +86,9 @@ struct Node {
     recovered: Vec<BackendId>,
     /// This many of a hundred of its probes of a backend fail.
     partly: BTreeMap<BackendId, u64>,
-    /// Backends that do not greet its first check.
+    /// Backends that do not greet its first `ungreeted_checks` checks.
     ungreeted: BTreeSet<BackendId>,
+    ungreeted_checks: usize,
     /// Backends that complete the commands of its sessions.
     sessions: BTreeSet<BackendId>,
     /// The second check fails at all backends.
@@ -151,6 +152,7 @@ impl World {
             recovered: Vec::new(),
             partly: BTreeMap::new(),
             ungreeted: BTreeSet::new(),
+            ungreeted_checks: 1,
             sessions: BTreeSet::new(),
             no_login: false,
             is_old: false,
@@ -247,8 +249,9 @@ impl World {
                 || node.unrouted.contains(&probe.backend)
                 || next() % 100 < part
                 || node.no_login && probe.check == 1;
-            let lacks_greeting =
-                !fails && probe.check == 0 && node.ungreeted.contains(&probe.backend);
+            let lacks_greeting = !fails
+                && probe.check < node.ungreeted_checks
+                && node.ungreeted.contains(&probe.backend);
             let why = "refused".to_owned();
             let result = match fails || lacks_greeting {
                 true => Err(Failure {
