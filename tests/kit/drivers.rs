@@ -16,12 +16,6 @@ pub fn available() -> Vec<NewDriver> {
     drivers
 }
 
-/// Whether each thread of a test's proxy is sure to get io_uring. Without root all tests share the locked memory of one
-/// user, so a proxy may fall back to epoll.
-pub fn proxies_get_io_uring() -> bool {
-    nix::unistd::geteuid().is_root() && !io_uring_is_refused()
-}
-
 /// Whether the kernel refuses io_uring. Then it asserts that the refusal is one that Homing explains, and that the
 /// program would take epoll. The test `io_uring_works_or_its_refusal_is_explained` prints the reason, and fails in CI.
 pub fn io_uring_is_refused() -> bool {

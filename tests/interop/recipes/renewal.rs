@@ -87,13 +87,17 @@ fn logins_work_after_each_step_of_a_renewal() {
     let at_backends = block("docs/guides/backend-tls.md", "bash", "doveadm reload");
     let (copies, reload) = at_backends.split_once("doveadm ").expect("a reload");
     run(copies);
+    let before_reload = dovecot.log_text().lines().count();
     doveadm(&dovecot, reload);
     wait_for_days_left(&homing, 364);
     step("true");
+    let during_reload = before_reload..dovecot.log_text().lines().count();
     step(&block("docs/guides/backend-tls.md", "bash", "new.pem > "));
     assert!(!homing.log().contains("the TLS check"), "{}", homing.log());
     // Dovecot's reload removes its auth socket for a moment, and any connection in that moment logs this.
-    let is_error = |line: &str| line.contains("Error") && !line.contains("connect(login) failed");
+    let is_of_reload =
+        |at, line: &str| during_reload.contains(&at) && line.contains("connect(login) failed");
+    let is_error = |(at, line): (_, &str)| line.contains("Error") && !is_of_reload(at, line);
     let log = dovecot.log_text();
-    assert!(!log.lines().any(is_error), "{log}");
+    assert!(!log.lines().enumerate().any(is_error), "{log}");
 }

@@ -6,10 +6,10 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
-use homing_kit::drivers::proxies_get_io_uring;
 use homing_kit::seccomp;
 use nix::sys::signal::Signal;
 
+use crate::process::rig::io_uring::proxies_get_io_uring;
 use crate::process::rig::lmtp_backend::{LmtpBackend, connect, deliver, lmtp_tier};
 use crate::process::rig::stage::{give, http, order};
 use homing_kit::standalone::homing::run;

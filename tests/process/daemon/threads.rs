@@ -10,9 +10,9 @@ use nix::sched::{CpuSet, sched_getaffinity};
 use nix::sys::stat::Mode;
 use nix::unistd::{Pid, mkfifo};
 
+use crate::process::rig::io_uring::proxies_get_io_uring;
 use crate::process::rig::stage::{Ground, Stage, lone, lone_site, open_to_all};
 use crate::process::tls::backend_verification::Authority;
-use homing_kit::drivers::proxies_get_io_uring;
 use homing_kit::imap_backend::Backend;
 use homing_kit::networks::Network;
 use homing_kit::standalone::client::Client;
