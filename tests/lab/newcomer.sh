@@ -13,7 +13,7 @@ cd "$(dirname "$0")/../.."
 # No account has this number.
 user=61234
 # Of coreutils, but for the first line.
-tools="sh bash cc gcc c++ as ld ar grep sed awk kill flock prlimit taskset
+tools="sh bash cc gcc c++ as ld ar getconf grep sed awk kill flock prlimit taskset
     basename cat chmod cp cut date dirname echo env false head id ls mkdir mktemp mv printf rm seq sleep sort stat tail
     test timeout touch tr true uname uniq wc"
 

@@ -20,7 +20,7 @@ from typing import NamedTuple
 ROOT = Path(__file__).resolve().parents[2]
 RECORD = Path("tests/lab/release-check.txt")
 HEADING = "# The last pass of each part of `make periodic-check`: its commit, its day and its minutes.\n"
-# An edit of these files voids no periodic pass. CI runs the recipes of the manual.
+# An edit of these files voids no periodic pass. After an edit of a recipe, name the part that runs it.
 PAGES = (":!*.md", ":!docs")
 PASSED, FAILED, UNCHECKED = "passed", "FAILED", "unchecked: the database cannot be fetched"
 
@@ -85,7 +85,7 @@ def has_files_of(commit: str, *ignored: str) -> bool:
 
 
 def current_commit(*ignored: str) -> str:
-    if not has_files_of("HEAD", *ignored):
+    if subprocess.check_output(["git", "status", "--porcelain", "--", ".", *ignored]):
         sys.exit("the files differ from the last commit, so a result would fit no commit: commit them first")
     return subprocess.check_output(["git", "rev-parse", "--short=8", "HEAD"], text=True).strip()
 
