@@ -117,15 +117,16 @@ fn a_running_director_with_a_releases_state() {
                 .count()
                 >= 4
         });
-        wait_until("the metrics have a verdict", || {
-            get("/metrics")
-                .body
-                .contains("\nhoming_everybody_can_log_in{")
-        });
-        wait_until("the verdict has the failed checks", || {
-            get("/metrics")
-                .body
-                .contains("\nhoming_tier_verdict{answer=\"no\"} 1")
+        wait_until("the verdict has each backend whose checks fail", || {
+            let body = get("/metrics").body;
+            let is_at_fault = |backend: &str| {
+                let start = "homing_tier_fault{answer=\"no\"";
+                (body.lines()).any(|line| line.starts_with(start) && line.contains(backend))
+            };
+            body.contains("\nhoming_everybody_can_log_in{")
+                && ["127.61.0.11", "127.61.0.12", "127.61.0.14"]
+                    .into_iter()
+                    .all(is_at_fault)
         });
         let topics = [
             ("state", saved(&release)),
