@@ -71,13 +71,13 @@ impl Site<'_> {
             health.lacking_quorum(now).is_some(),
             health.reaches_no_backend(),
         );
-        // Where a backend serves only some protocols, the votes on it depend on which checks count as a shared failure.
-        let others_reach = any_works || any_responds && found.1;
-        let expected = (
-            acts && !(sickness.hears_votes() && sickness.is_heard()),
-            acts && sickness == Sickness::NoRoute && others_reach,
-        );
-        (found != expected).then(|| Violation {
+        let lacks_quorum = acts && !(sickness.hears_votes() && sickness.is_heard());
+        let is_cut_off = acts && sickness == Sickness::NoRoute;
+        // If backends serve only some protocols, both answers are right: the votes on such a backend depend on which
+        // checks count as a shared failure.
+        let allowed = [any_works, any_works || any_responds]
+            .map(|others_reach| (lacks_quorum, is_cut_off && others_reach));
+        (!allowed.contains(&found)).then(|| Violation {
             name: "R3 status",
             text: format!("[{n}] has {sickness:?}; no quorum, and not ready: {found:?}"),
         })

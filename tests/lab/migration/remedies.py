@@ -285,6 +285,16 @@ def own_command(stack: ExitStack) -> None:
     site.migrates(ANN, "--run", f"rm -r {site.new.home(ANN)} && cp -a {site.old.home(ANN)} {site.new.home(ANN)}")
 
 
+def probe_after_own_command(stack: ExitStack) -> None:
+    """A crash has left Homing's test script active. It is removed, although Homing leaves a command's scripts alone."""
+    site = Site(stack, V23, V23, LOGINS)
+    subprocess.run(["cp", "-a", f"{site.old.home(ANN)}/.", site.new.home(ANN)], check=True)
+    with Sieve(site.new.login(ANN)) as sieve:
+        sieve.put("homing-probe-5f1c9a7e", b"keep;\r\n", is_active=True)
+    site.migrates(ANN, "--run", "true")
+    assert site.new.doveadm("sieve", "list", "-u", ANN).split() == ["main", "ACTIVE"]
+
+
 def group(stack: ExitStack) -> None:
     """Ann shares a folder with Ben, and he one with Cleo. Her failure in the last pass keeps all three at home."""
     sharing = replace(V23, has_acl=True, has_sharing=True, storage="mdbox")
@@ -378,7 +388,8 @@ def tls(stack: ExitStack) -> None:
 
 BY_DSYNC = (selection, used_inbox, names, separator, script_file, links, linked_inbox, global_include, lost_source,
             virtual_folder, group, pair)
-WITH_LOGINS = (stock_settings, mbox, public_name, uidl_format, own_command, wrong_view, unlisted, tls)
+WITH_LOGINS = (stock_settings, mbox, public_name, uidl_format, own_command, probe_after_own_command, wrong_view,
+               unlisted, tls)
 CASES: dict[str, Callable[[ExitStack], None]] = {case.__name__: case for case in (*BY_DSYNC, *WITH_LOGINS)}
 
 

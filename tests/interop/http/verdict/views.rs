@@ -155,9 +155,16 @@ fn check_pipe(tier: &Tier<Dovecot>, expected: &Expected) -> Checked {
         _ => expected.is_answered_in(&errors),
     };
     require(is_right, "standard error", errors)?;
-    let proxies = tier.run(0, &["proxy", "list"]).1;
-    let mut answers = proxies.lines().filter_map(|line| line.split_once("? "));
-    let is_right = answers.all(|(_, answer)| expected.begins(answer));
+    let (status, proxies, errors) = tier.run(0, &["proxy", "list"]);
+    assert_eq!(status, 0, "{errors}");
+    let answers = Vec::from_iter(proxies.lines().filter_map(|line| line.split_once("? ")));
+    // Only a proxy at which logins fail has such a line.
+    let needs_line = expected.answer == Answer::Partly
+        && !expected.backends.is_empty()
+        && expected.cause != Some(Cause::DeliveriesDeferred);
+    let is_right = proxies.contains(&tier.proxy(0))
+        && !(needs_line && answers.is_empty())
+        && answers.iter().all(|(_, answer)| expected.begins(answer));
     require(is_right, "proxy list", &proxies)?;
     let (_, json, _) = tier.run(0, &["status", "--json"]);
     let rows: Vec<Value> = serde_json::from_str(&json).unwrap();
