@@ -156,8 +156,9 @@ fn operators_use_and_see_names() {
     }
     assert_eq!(proxy.column("vhosts"), "70 40");
     assert_eq!(proxy.column("state"), "up down");
+    // Health and the events learn of a new backend at their next tick.
     for words in ["health", "health --json", "events"] {
-        assert!(world.command(&proxy, words).contains(&added));
+        slowly(words, || world.command(&proxy, words).contains(&added));
     }
     world.command(&proxy, &format!("up {added}"));
     slowly("the event", || {
