@@ -124,6 +124,7 @@ fn a_running_director_with_a_releases_state() {
                 (body.lines()).any(|line| line.starts_with(start) && line.contains(backend))
             };
             body.contains("\nhoming_everybody_can_log_in{")
+                && body.contains("\nhoming_tier_verdict{answer=\"no\"} 1")
                 && ["127.61.0.11", "127.61.0.12", "127.61.0.14"]
                     .into_iter()
                     .all(is_at_fault)

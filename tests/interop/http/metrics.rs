@@ -9,7 +9,6 @@ use std::process::{Command, Stdio};
 use serde_json::json;
 
 use crate::interop::http::stage::{READ, Stage};
-use crate::process::rig::io_uring::proxies_get_io_uring;
 use homing_kit::e2e::{PATIENCE, wait_until};
 use homing_kit::http_client::Request;
 
@@ -41,6 +40,15 @@ fn promtool(words: &[&str], input: &str) -> String {
         "promtool {words:?}: {said}\n{input}"
     );
     said
+}
+
+/// Whether the kernel lets this process and its children have io_uring.
+fn allows_io_uring() -> bool {
+    let nothing = std::ptr::null::<libc::c_void>();
+    // SAFETY: the kernel reads no parameters from there, and says so, unless it refuses before.
+    let made = unsafe { libc::syscall(libc::SYS_io_uring_setup, 1, nothing) };
+    let error = std::io::Error::last_os_error();
+    made == -1 && error.raw_os_error() == Some(libc::EFAULT)
 }
 
 fn scrape(stage: &Stage, accept: &str) -> homing_kit::http_client::Answer {
@@ -95,7 +103,7 @@ fn prometheus_reads_both_formats() {
         "homing_ring_synced 1.0\n",
         "homing_core_cpu_seconds_total{core=\"0\"} ",
         "process_resident_memory_bytes ",
-        &format!("\nhoming_io_uring {}.0\n", u8::from(proxies_get_io_uring())),
+        &format!("\nhoming_io_uring {}.0\n", u8::from(allows_io_uring())),
     ] {
         assert!(old.body.contains(line), "{line} is not in\n{}", old.body);
     }
