@@ -8,9 +8,12 @@ use homing_kit::e2e::PATIENCE;
 use homing_kit::manual::block;
 
 /// Notes each request. The power goes off only after one more question, as a real controller takes its time.
+/// Without a cipher suite no call ends in time.
 const IPMITOOL: &str = r#"#!/bin/sh
+case " $* " in *" -C 17 "* | *" -C 3 "*) ;; *) exit 1 ;; esac
 for request; do :; done
 echo "$request" >> requests
+[ "$(wc -l < requests)" != "$DROPS" ] || { echo "Chassis Power is off"; exit 1; }
 [ "$request" != "$FAILS" ] || exit 1
 [ "$request" != "$HANGS" ] || exec sleep 600
 case $request/$(tail -n 2 requests | head -n 1) in
@@ -84,4 +87,10 @@ fn a_host_is_not_fenced_if_status_or_off_fails() {
         let outcome = fence(&script(), "on", &[FIRST_FAILURE, ("FAILS", request)]);
         assert_eq!(outcome, expected);
     }
+}
+
+#[test]
+fn a_failed_status_after_off_is_repeated_and_confirms_nothing() {
+    let outcome = fence(&script(), "on", &[FIRST_FAILURE, ("DROPS", "4")]);
+    assert_eq!(outcome, "status off status status status on: fenced");
 }
