@@ -38,6 +38,7 @@
 //! | [`failures`] | which logins have failed, and why |
 //! | [`times`] | how long the last checks and logins took |
 //! | [`outcomes`] | which users were served or have failed in the last minute |
+//! | [`regular_users`] | the users whom each backend has in its busiest hour |
 //! | [`rejected_logins`] | the known clients that each backend has rejected lately |
 //! | [`listener_faults`] | connections that have failed before they named a user |
 //! | [`delayed_logins`] | the addresses at which many right passwords have waited |
@@ -83,6 +84,7 @@ pub mod placement_rules;
 pub mod promotion;
 pub mod records;
 pub mod registry;
+pub mod regular_users;
 pub mod rejected_logins;
 pub mod renamed;
 pub mod ring;

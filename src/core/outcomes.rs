@@ -25,7 +25,7 @@ const PROXY_PAUSE: u64 = 60 * Mono::SECOND;
 /// A fault is over when this many users are served for each one who fails. Some mailbox is always broken.
 const SERVED_PER_FAILURE: u64 = 50;
 /// The protocol of deliveries. All other outcomes at a backend are those of logins.
-const DELIVERY: &str = "lmtp";
+pub(crate) const DELIVERY: &str = "lmtp";
 
 impl Reason {
     /// What the failure counts as in the verdict. `None`: the client has caused it, or an operator has wanted it.

@@ -1,4 +1,4 @@
-//! The latest logins of known clients that each backend has rejected. They show a passdb that has lost its users.
+//! The latest logins that each backend has rejected. They show a passdb that has lost its users.
 //!
 //! The phone of a closed account is rejected too, all night. So each login has the time since which its user has failed.
 //! If another user has logged in at the backend after that time, the fault is the account's.
@@ -16,7 +16,7 @@ use crate::outcomes::MAX_BACKENDS;
 /// This many rejected users, each at another address, are more than a few devices with an old password.
 pub const FEWEST_REJECTED: usize = 5;
 
-/// A failed login from a network where its user has logged in before.
+/// A failed login.
 #[derive(Clone, Copy, Debug)]
 pub struct FailedLogin {
     /// The hash by which the user is sampled.
@@ -33,6 +33,17 @@ impl FailedLogin {
     /// Whether the user has only begun to fail after the backend's `last_login`, so that the backend may be at fault.
     pub fn began_after(&self, last_login: Option<Mono>) -> bool {
         Some(self.first) >= last_login
+    }
+
+    /// The login at this backend, as the verdict gets it.
+    pub(crate) fn reported(&self, backend: BackendId, now: Mono) -> RejectedLogin {
+        RejectedLogin {
+            backend,
+            user: self.user,
+            network: self.network,
+            age: self.age(now),
+            rejected_for_ms: now.duration_since(self.first).as_millis() as u64,
+        }
     }
 
     fn age(&self, now: Mono) -> u64 {
@@ -105,13 +116,7 @@ impl RejectedLogins {
         let mut logins = Vec::new();
         self.0.retain(|&backend, latest| {
             latest.rejections.retain(is_recent);
-            logins.extend(latest.rejections.iter().map(|login| RejectedLogin {
-                backend,
-                user: login.user,
-                network: login.network,
-                age: login.age(now),
-                rejected_for_ms: now.duration_since(login.first).as_millis() as u64,
-            }));
+            logins.extend(latest.rejections.iter().map(|it| it.reported(backend, now)));
             latest.failures.iter().any(is_recent)
         });
         logins

@@ -9,14 +9,15 @@ use homing_core::delayed_logins::DelayedLogins;
 use homing_core::listener_faults::ListenerFaults;
 use homing_core::outcomes::{Attempt, OutcomeLog, Rejections, SampleGate};
 use homing_core::pairs::PairRole;
+use homing_core::regular_users::RegularUsers;
 use homing_core::rejected_logins::{FailedLogin, RejectedLogins};
 use homing_core::snapshot::BackendView;
 use homing_mail::penalty::network;
 use homing_wire::health::UserLogins;
 use homing_wire::identity::BackendId;
 use homing_wire::outcomes::{
-    Fault, HOLD, OutcomeRow, QUIET, RejectedLogin, SILENT_WINDOW, StoredClients, StoredLastLogin,
-    StoredOnset, StoredProven, StoredRejectedUser, UserOutcome,
+    Fault, HOLD, OutcomeRow, QUIET, Regulars, RejectedLogin, SILENT_WINDOW, StoredClients,
+    StoredLastLogin, StoredOnset, StoredProven, StoredRegulars, StoredRejectedUser, UserOutcome,
 };
 use homing_wire::upgrade_state::{RawSection, SectionWriter, Stage, Transfer};
 use parking_lot::Mutex;
@@ -29,12 +30,18 @@ use crate::rejected_users::RejectedUsers;
 const SHARDS: usize = 61;
 /// The entries of a list in one frame of an upgrade, which keeps the frame below 64 KB.
 const ENTRIES_PER_FRAME: usize = 2048;
+/// The backends whose regular users fit into such a frame.
+const BACKENDS_PER_FRAME: usize = 32;
 
 /// What this proxy has lately done for users.
 pub struct Outcomes {
     shards: Box<[CachePadded<Mutex<OutcomeLog>>]>,
     proven: Mutex<Proven>,
+    /// The failed logins of known clients.
     rejected_logins: Mutex<RejectedLogins>,
+    /// The rejected logins of all other clients. Anybody can cause them.
+    unknown_logins: Mutex<RejectedLogins>,
+    regular_users: Mutex<RegularUsers>,
     rejected_users: RejectedUsers,
     /// The networks from which users have logged in.
     pub clients: KnownClients,
@@ -52,6 +59,8 @@ impl Default for Outcomes {
             shards: (0..SHARDS).map(|_| CachePadded::default()).collect(),
             proven: Mutex::default(),
             rejected_logins: Mutex::default(),
+            unknown_logins: Mutex::default(),
+            regular_users: Mutex::default(),
             rejected_users: RejectedUsers::default(),
             clients: KnownClients::default(),
             rejections: Mutex::default(),
@@ -142,33 +151,47 @@ impl Outcomes {
                 .contains(&(backend, protocol.to_owned()))
     }
 
-    /// Records that a backend has rejected a name or password, unless the `client` may be a stranger.
+    /// Records that a backend has rejected a name or password.
     ///
-    /// A user who was rejected before another user's login there does not count again until [`Outcomes::record_login`].
+    /// A known user who was rejected before another user's login there counts as a closed account until
+    /// [`Outcomes::record_login`]. Only [`Outcomes::regular_users`] has its rejections then.
     pub fn record_rejected_login(&self, attempt: Attempt, client: IpAddr, now: Mono) {
-        if let Some(backend) = attempt.backend
-            && self.clients.knows_user_at(attempt.user, client)
-        {
-            let login = FailedLogin {
-                user: attempt.user,
-                network: network(client),
-                at: now,
-                first: self.rejected_users.record(attempt.user, now),
-            };
-            if login.began_after(self.last_login(backend)) {
-                self.rejected_logins.lock().record(backend, login);
-            }
+        let Some(backend) = attempt.backend else {
+            return;
+        };
+        let mut login = FailedLogin {
+            user: attempt.user,
+            network: network(client),
+            at: now,
+            first: now,
+        };
+        if !self.clients.knows_user_at(attempt.user, client) {
+            return self.unknown_logins.lock().record_fault(backend, login);
+        }
+        self.regular_users.lock().record_rejection(backend, login);
+        login.first = self.rejected_users.record(attempt.user, now);
+        if login.began_after(self.last_login(backend)) {
+            self.rejected_logins.lock().record(backend, login);
         }
     }
 
-    /// The latest logins from [`Outcomes::record_rejected_login`].
+    /// The regular users of each backend that has had no login for [`QUIET`].
+    pub fn regular_users(&self, now: Mono) -> Vec<Regulars> {
+        let quiet = self
+            .last_logins()
+            .filter(|(_, at)| now.duration_since(*at).as_secs() >= QUIET);
+        let reports = quiet.map(|(backend, at)| self.regular_users.lock().report(backend, at, now));
+        reports.flatten().collect()
+    }
+
+    /// The latest logins of known clients from [`Outcomes::record_rejected_login`].
     pub fn rejected_logins(&self, now: Mono) -> Vec<RejectedLogin> {
         self.rejected_logins.lock().recent(now)
     }
 
-    /// What has lately become of users' logins at a backend. Health may power the backend off for it.
+    /// What has lately become of users' logins at a backend. A proxy of 1.3.0 may power the backend off for it.
     ///
-    /// Of [`Outcomes::failing_users`], those are left out who have been rejected for [`SILENT_WINDOW`]. Their accounts
+    /// Of the known clients of [`Outcomes::failing_users`], those are left out who have been rejected for [`SILENT_WINDOW`]. Their accounts
     /// may be closed, while the logins that would show this have gone through other proxies.
     pub fn user_logins(&self, backend: BackendId, now: Mono) -> UserLogins {
         let age = |time| now.duration_since(time).as_secs();
@@ -184,14 +207,24 @@ impl Outcomes {
         }
     }
 
-    /// The hashes of a few known users who fail at a backend, as in [`RejectedLogins::failing`].
-    pub fn failing_users(&self, backend: BackendId, now: Mono) -> BTreeSet<u32> {
+    /// The hashes of a few users who fail at a backend that rejects a check, as in [`RejectedLogins::failing`].
+    ///
+    /// Unknown clients may be a brute-force attack beside an expired check account. So they count only if the check
+    /// `passes_elsewhere`, or if no login has succeeded at the backend, so that none of its clients can be known.
+    pub fn failing_users(
+        &self,
+        backend: BackendId,
+        passes_elsewhere: bool,
+        now: Mono,
+    ) -> BTreeSet<u32> {
         let last_login = self.last_login(backend);
-        let failing = self
-            .rejected_logins
-            .lock()
-            .failing(backend, last_login, now);
-        failing.iter().map(|login| login.user).collect()
+        let failing =
+            |logins: &Mutex<RejectedLogins>| logins.lock().failing(backend, last_login, now);
+        let mut logins = failing(&self.rejected_logins);
+        if passes_elsewhere || last_login.is_none() {
+            logins.extend(failing(&self.unknown_logins));
+        }
+        logins.iter().map(|login| login.user).collect()
     }
 
     /// The milliseconds since the last login, for each backend that has had none for [`HOLD`].
@@ -241,6 +274,8 @@ impl Outcomes {
     pub fn forget_failures(&self, backend: BackendId) {
         self.shard(Some(backend)).lock().forget_failures(backend);
         self.rejected_logins.lock().forget(backend);
+        self.unknown_logins.lock().forget(backend);
+        self.regular_users.lock().forget_rejections(backend);
     }
 
     /// The backends and protocols in which [`Outcomes::rows`] has ever shown a success.
@@ -250,7 +285,7 @@ impl Outcomes {
 
     /// The outcomes that count at `now`. Logins wait only while a shard is copied.
     ///
-    /// The served names and services are remembered as proven, so call this every few seconds.
+    /// The served names and services are remembered as proven or regular, so call this every few seconds.
     pub fn rows(&self, now: Mono) -> Vec<OutcomeRow> {
         let copies = self.shards.iter().map(|shard| {
             let mut log = shard.lock();
@@ -259,6 +294,7 @@ impl Outcomes {
         });
         let rows = Vec::from_iter(copies.flat_map(|log| log.rows(now)));
         rows.iter().for_each(|row| self.proven.lock().learn(row));
+        self.regular_users.lock().learn(&rows, now);
         rows
     }
 
@@ -280,6 +316,9 @@ impl Outcomes {
         }
         for StoredRejectedUser { user, first } in restored.rejected_users {
             self.rejected_users.record(user, Mono(first));
+        }
+        for backend in restored.regular_users {
+            self.regular_users.lock().resume(backend);
         }
         self.proven.lock().resume(restored.proven);
         for shard in restored.clients {
@@ -305,6 +344,7 @@ pub struct RestoredOutcomes {
     clients: Vec<StoredClients>,
     rejected_users: Vec<StoredRejectedUser>,
     last_logins: Vec<StoredLastLogin>,
+    regular_users: Vec<StoredRegulars>,
 }
 
 /// Of an outage only the beginning is transferred. The new process sees the users when they try again.
@@ -318,6 +358,8 @@ impl Transfer for Outcomes {
             proven,
             clients,
             rejected_users,
+            regular_users,
+            unknown_logins: _,
             rejections: _,
             listener_faults: _,
             delayed_logins: _,
@@ -342,6 +384,11 @@ impl Transfer for Outcomes {
             writer.write(&logins.to_vec());
             writer.end_frame();
         }
+        let regular_users = regular_users.lock().stored();
+        for backends in regular_users.chunks(BACKENDS_PER_FRAME) {
+            writer.write(&backends.to_vec());
+            writer.end_frame();
+        }
         for shard in shards {
             let onsets = shard.lock().onsets();
             if !onsets.is_empty() {
@@ -358,5 +405,6 @@ impl Transfer for Outcomes {
             || section
                 .read_with(|users: Vec<StoredRejectedUser>| restored.rejected_users.extend(users))
             || section.read_with(|logins: Vec<StoredLastLogin>| restored.last_logins.extend(logins))
+            || section.read_with(|users: Vec<StoredRegulars>| restored.regular_users.extend(users))
     }
 }

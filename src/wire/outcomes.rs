@@ -121,6 +121,37 @@ pub struct RejectedLogin {
     pub rejected_for_ms: u64,
 }
 
+/// The users whom a backend has had in its busiest hour, through one proxy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Regulars {
+    /// The backend at which the users have last logged in.
+    pub backend: BackendId,
+    /// The users. Their ages mean nothing.
+    pub users: UserSample,
+    /// The last rejection of each sampled user since the backend's last login.
+    pub rejected: Vec<RejectedLogin>,
+}
+
+/// The users from which [`Regulars`] are chosen. An upgrade transfers them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredRegulars {
+    /// The backend at which the users have last logged in.
+    pub backend: BackendId,
+    /// The hour of the backend's last login.
+    pub current: StoredHour,
+    /// The busiest hour before that.
+    pub earlier: StoredHour,
+}
+
+/// The users who have logged in at a backend within one hour.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredHour {
+    /// The beginning of the hour, in nanoseconds of the monotonic clock.
+    pub began: u64,
+    /// The users. Their ages mean nothing.
+    pub users: UserSample,
+}
+
 /// A user who was rejected, and has not logged in since. An upgrade transfers it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredRejectedUser {
@@ -221,6 +252,13 @@ impl UserSample {
     /// Whether no user is in the sample.
     pub fn is_empty(&self) -> bool {
         self.ages.is_empty()
+    }
+
+    /// Whether this user is among the sampled ones.
+    pub fn contains(&self, user: u32) -> bool {
+        self.ages
+            .binary_search_by_key(&user, |(known, _)| *known)
+            .is_ok()
     }
 
     /// The number of distinct users, estimated if some are left out. One sampled user never stands for several.

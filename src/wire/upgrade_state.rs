@@ -184,6 +184,7 @@ names! {
     crate::outcomes::StoredClients: "known clients",
     Vec<crate::outcomes::StoredRejectedUser>: "rejected users",
     Vec<crate::outcomes::StoredLastLogin>: "last logins",
+    Vec<crate::outcomes::StoredRegulars>: "regular users",
 }
 
 /// An entry of `homing events`.

@@ -8,7 +8,7 @@ use homing_core::Mono;
 use homing_core::availability::{Facts, Ring};
 use homing_core::outcomes::{Attempt, OutcomeLog, Rejections};
 use homing_core::wording::Wording;
-use homing_kit::situations::model::{ELSEWHERE, HOME, Model, ONSET, Stage, backend, proxy};
+use homing_kit::situations::model::{ELSEWHERE, HOME, Model, Moment, ONSET, Stage, backend, proxy};
 use homing_kit::situations::{Blamed, SITUATIONS, Situation, fails_if, situation};
 use homing_mail::name::{Aliases, Rules};
 use homing_user_table::outcomes::Outcomes;
@@ -609,6 +609,103 @@ fn an_emptied_passdb_pages_all_night_and_after_an_upgrade() {
     assert_eq!(model.run(&emptied, 60).answer, Answer::Partly);
 }
 
+/// A site at which only the users of [`Moment::log_in`] come.
+fn quiet_site(incident: fn(&Moment<'_>)) -> Stage {
+    let mut stage = Stage::healthy();
+    stage.users.per_minute = 0;
+    stage.incident = incident;
+    stage
+}
+
+#[test]
+fn a_passdb_that_is_emptied_behind_a_cache_pages_until_its_repair() {
+    let day = quiet_site(|moment| moment.log_in(0..24, 0..0));
+    let cached = quiet_site(|moment| moment.log_in(0..24, 1..24));
+    let mut emptied = quiet_site(|moment| moment.log_in(0..24, 0..24));
+    emptied.users.per_minute = 60;
+    emptied.users.protocols = &["lmtp"];
+    let mut model = Model::before(&day);
+    model.run(&day, 1);
+    for _ in 0..2 {
+        assert_eq!(model.run(&cached, 30).answer, Answer::Yes);
+        let verdict = model.run(&emptied, 25);
+        assert_eq!(causes(&verdict), [Cause::LoginsRejected]);
+        assert_eq!(verdict.affected_users, 24);
+    }
+    assert_eq!(model.run(&emptied, 8000).answer, Answer::Partly);
+    model.upgrade();
+    assert_eq!(model.run(&emptied, 25).answer, Answer::Partly);
+
+    let repaired = quiet_site(|moment| moment.log_in(23..24, 0..0));
+    let night = quiet_site(|moment| moment.log_in(0..12, 0..12));
+    assert_eq!(model.run(&repaired, 1).summary, "Yes");
+    assert_eq!(model.run(&night, 60).summary, "Yes");
+}
+
+#[test]
+fn closed_accounts_count_only_when_they_are_most_users_of_the_busiest_hour() {
+    let day = quiet_site(|moment| moment.log_in(0..24, 0..0));
+    let evening = quiet_site(|moment| moment.log_in(0..14, 0..13));
+    let mut model = Model::before(&day);
+    model.run(&day, 1);
+    for _ in 0..8 {
+        assert_eq!(model.run(&evening, 1000).summary, "Yes");
+    }
+    let half = quiet_site(|moment| moment.log_in(0..12, 0..12));
+    assert_eq!(model.run(&half, 4000).summary, "Yes");
+    model.upgrade();
+    assert_eq!(model.run(&half, 60).summary, "Yes");
+    let most = quiet_site(|moment| moment.log_in(0..13, 0..13));
+    assert_eq!(model.run(&most, 1).answer, Answer::Partly);
+}
+
+#[test]
+fn an_upgrade_keeps_the_regular_users() {
+    const REJECTED: &[u8] = include_bytes!("../golden/takeover/rejected-users.section");
+    const REGULAR: &[u8] = include_bytes!("../golden/takeover/regular-users.section");
+    let mut restored = Default::default();
+    for bytes in [REJECTED, REGULAR] {
+        assert!(sections(bytes).all(|section| Outcomes::restore(&mut restored, section)));
+    }
+    let new = Outcomes::default();
+    new.resume(restored);
+    let regulars = &new.regular_users(at(100))[0];
+    assert_eq!(regulars.backend, backend(0));
+    assert_eq!(Vec::from_iter(regulars.users.ages()), [(7, 0), (8, 0)]);
+}
+
+#[test]
+fn unknown_clients_confirm_a_rejected_check_only_if_it_passes_elsewhere_or_none_can_be_known() {
+    // Whether the proxies have just started, the backends that reject the check, and the answer.
+    for (is_new, rejecting, answer) in [
+        (false, 0..3, Answer::AtRisk),
+        (false, 1..2, Answer::Partly),
+        (true, 0..3, Answer::Partly),
+    ] {
+        let mut stage = situation("strangers guess at a quiet backend").stage();
+        stage.is_new = is_new;
+        stage.users.protocols = &["imap"];
+        rejecting.for_each(|backend| stage.reject_check(backend));
+        let verdict = Model::before(&stage).run(&stage, 30);
+        assert_eq!(verdict.answer, answer, "{}", verdict.summary);
+    }
+}
+
+#[test]
+fn a_standby_that_rejects_a_check_is_a_risk() {
+    let mut stage = Stage::healthy();
+    stage.reject_check(2);
+    stage.each_proxy(|proxy| {
+        proxy.backends[2].usage = BackendUse::Unused;
+        proxy.backends[2].exception = Some(RecoveryException::RejectedCheck);
+    });
+    let verdict = Model::before(&stage).run(&stage, 30);
+    assert_eq!(verdict.answer, Answer::AtRisk);
+    for expected in ["192.0.2.3", "take over a pair"] {
+        assert!(verdict.summary.contains(expected), "{}", verdict.summary);
+    }
+}
+
 /// A proxy through which five users have logged in at the first backend, in second 1 and from one address.
 fn after_five_logins() -> Outcomes {
     let outcomes = Outcomes::default();
@@ -655,7 +752,7 @@ fn rejected_users_count_for_health_unless_they_are_strangers_or_closed() {
         "a login makes its user count again"
     );
     assert_eq!(reject_four(HOME, 702), 0);
-    assert_eq!(outcomes.failing_users(backend(0), at(702)).len(), 1);
+    assert_eq!(outcomes.failing_users(backend(0), false, at(702)).len(), 1);
 }
 
 #[test]

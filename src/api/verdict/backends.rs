@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::document::{Answer, Cause};
 use super::evidence::{BackendEvidence, BackendUse, CheckResult, TierEvidence};
+use super::lost_users::Rejections;
 use super::symptom::{BACKENDS, HEALTH, Place, Symptom};
 use homing_wire::health::UserLogins;
 use homing_wire::identity::BackendId;
-use homing_wire::outcomes::{Fault, OutcomeRow, UserOutcome};
+use homing_wire::outcomes::{Fault, OutcomeRow, RejectedLogin, UserOutcome, WINDOW};
 use homing_wire::words::first_few;
 
 const CHECKS_FAIL: &str = "health checks fail at {}";
@@ -22,14 +23,17 @@ struct View<'a> {
 }
 
 /// The faults of backends that show without any client.
-pub(super) fn symptoms(tier: &TierEvidence) -> Vec<Symptom<'_>> {
+pub(super) fn symptoms<'a>(
+    tier: &'a TierEvidence,
+    rejections: &Rejections<'_>,
+) -> Vec<Symptom<'a>> {
     let mut found = Vec::new();
     for views in views(tier).values() {
         found.extend(first_failed_probes(views));
         found.extend(
             views
                 .iter()
-                .filter_map(|view| view.check_symptom(views, tier.now)),
+                .filter_map(|view| view.check_symptom(views, rejections, tier.now)),
         );
     }
     found.extend(closed_tags(tier));
@@ -92,8 +96,10 @@ fn are_served(views: &[View<'_>], protocols: &[String], seconds: u64) -> bool {
 }
 
 /// Whether enough users fail to show that a rejected check is more than a fault of the check's own settings.
-fn do_users_fail(views: &[View<'_>]) -> bool {
-    let users = views.iter().flat_map(|view| &view.backend.failing_users);
+fn do_users_fail(views: &[View<'_>], rejected: &[&RejectedLogin]) -> bool {
+    let failing = views.iter().flat_map(|view| &view.backend.failing_users);
+    let recent = rejected.iter().filter(|login| login.age < WINDOW);
+    let users = failing.chain(recent.map(|login| &login.user));
     BTreeSet::from_iter(users).len() >= UserLogins::ENOUGH
 }
 
@@ -112,7 +118,12 @@ fn fenced_for<'a>(views: &[View<'a>]) -> Option<&'a String> {
 impl<'a> View<'a> {
     /// The symptom of a failed check, given `all` views of the backend. Users who are served count more than a check,
     /// unless it fails after its login: Dovecot accepts a login before it touches the storage.
-    fn check_symptom(&self, all: &[View<'a>], now: u64) -> Option<Symptom<'a>> {
+    fn check_symptom(
+        &self,
+        all: &[View<'a>],
+        rejections: &Rejections<'_>,
+        now: u64,
+    ) -> Option<Symptom<'a>> {
         let id = self.backend.id;
         let place = Place::Backend(id);
         let CheckResult::Fails {
@@ -140,8 +151,10 @@ impl<'a> View<'a> {
         let voids_logins = *is_after_login && !is_local;
         let duration = now.saturating_sub(*since);
         let is_refuted = !voids_logins && are_served(concerned, protocols, duration);
-        let is_unconfirmed =
-            *is_rejected && !do_users_fail(concerned) || self.backend.is_old_failure(duration);
+        let rejected = rejections.get(&id).filter(|_| !is_local);
+        let is_unconfirmed = *is_rejected
+            && !do_users_fail(concerned, rejected.map_or(&[], Vec::as_slice))
+            || self.backend.is_old_failure(duration);
         let answer = if !matters || is_refuted || is_unconfirmed {
             Answer::AtRisk
         } else if is_local || *other_logins_pass && !voids_logins {

@@ -1,5 +1,6 @@
 //! What each proxy contributes to the verdict. It goes over the ring as JSON.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
@@ -12,7 +13,9 @@ use crate::ring_report::{MAX_ROW_BYTES, fitting};
 use homing_core::availability::Objection;
 use homing_wire::health::RecoveryException;
 use homing_wire::identity::BackendId;
-use homing_wire::outcomes::{Fault, OutcomeRow, QUIET, RejectedLogin, UserOutcome, UserSample};
+use homing_wire::outcomes::{
+    Fault, OutcomeRow, QUIET, Regulars, RejectedLogin, UserOutcome, UserSample,
+};
 
 /// Sampled users in the rows of all backends without a failure, and as many in those of the others: 32 KB each.
 const SAMPLED_USERS: usize = 2048;
@@ -101,7 +104,7 @@ pub struct BackendEvidence {
     /// The seconds since the backend has come back into service. `None`: it is down, or that is long ago.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub up_for: Option<u64>,
-    /// The hashes of a few known users whose logins fail there. Empty unless a check is rejected.
+    /// The hashes of a few users whose logins fail there. Empty unless a check is rejected.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub failing_users: BTreeSet<u32>,
 }
@@ -176,6 +179,9 @@ pub struct ProxyEvidence {
     /// The milliseconds since the last login, for each backend that has had none lately. They never expire.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub quiet_backends: Vec<(BackendId, u64)>,
+    /// The regular users of the backends at which this proxy serves nobody.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub regular_users: Vec<Regulars>,
     /// The pauses in the proxy's current verdict. Empty if nobody monitors the tier there.
     pub pauses: Vec<Pause>,
     /// Somebody has logged in since the last start, so the proxy can tell known clients from new ones.
@@ -252,6 +258,9 @@ impl ProxyEvidence {
         self.thin_outcomes(&troubled);
         keep_within(&mut self.outcomes, room, &mut room);
         keep_within(&mut self.pauses, room, &mut room);
+        self.regular_users
+            .sort_by_key(|regulars| Reverse(regulars.rejected.len()));
+        keep_within(&mut self.regular_users, room / 4, &mut room);
         self
     }
 

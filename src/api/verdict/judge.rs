@@ -25,8 +25,9 @@ pub fn judge(tier: &TierEvidence, previous: Option<&Verdict>) -> Option<Verdict>
     }
     let pauses = outcomes::pauses(tier, previous);
     let mut symptoms = outcomes::symptoms(tier, &pauses, previous);
-    symptoms.extend(lost_users::symptoms(tier));
-    symptoms.extend(backends::symptoms(tier));
+    let rejections = lost_users::rejections(tier);
+    symptoms.extend(lost_users::symptoms(&rejections, tier));
+    symptoms.extend(backends::symptoms(tier, &rejections));
     symptoms.extend(tls_checks::symptoms(tier));
     symptoms.extend(proxies::symptoms(tier));
     if let Some(previous) = previous {

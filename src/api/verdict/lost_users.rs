@@ -10,35 +10,69 @@ use homing_core::rejected_logins::FEWEST_REJECTED;
 use homing_wire::identity::BackendId;
 use homing_wire::outcomes::{QUIET, RejectedLogin, UserSample, WINDOW};
 
-/// The backends that have rejected enough known clients since their last success, and still do.
+/// The rejected logins that speak against each backend.
+pub(super) type Rejections<'a> = BTreeMap<BackendId, Vec<&'a RejectedLogin>>;
+
+/// The rejections of known clients at backends that have served nobody since.
 ///
 /// A user who was already rejected before the last login there, at any proxy, has a closed account or an old password.
-pub(super) fn symptoms(tier: &TierEvidence) -> Vec<Symptom<'_>> {
+/// Such users count only if most regular users of the backend are rejected. A delivery excuses fewer rejections than
+/// that, but not so many: the userdb may have outlasted the passdb.
+pub(super) fn rejections(tier: &TierEvidence) -> Rejections<'_> {
     let silences = Silences::of(tier);
     let vacated = tier.backends(false);
     let last_logins = last_logins(tier);
-    let mut by_backend = BTreeMap::<_, Vec<_>>::new();
-    for login in tier
-        .proxies
-        .iter()
-        .flat_map(|(_, proxy)| &proxy.rejected_logins)
-    {
-        let place = Place::Backend(login.backend);
-        let silence = silences.of_logins(place).min(silences.of_deliveries(place));
+    let of_logins = |login: &RejectedLogin| silences.of_logins(Place::Backend(login.backend));
+    let of_deliveries =
+        |login: &RejectedLogin| silences.of_deliveries(Place::Backend(login.backend));
+    let counts = |login: &RejectedLogin, silence: u64| {
         // Older releases report their logins only in the outcomes.
-        let is_new_failure = login.rejected_for_ms / 1000 <= silences.of_logins(place)
+        let is_new_failure = login.rejected_for_ms / 1000 <= of_logins(login)
             && last_logins
                 .get(&login.backend)
                 .is_none_or(|age| login.rejected_for_ms <= *age);
-        if is_new_failure
+        is_new_failure
             && silence >= QUIET
             && login.age <= silence
             && !vacated.contains(&login.backend)
-        {
-            by_backend.entry(login.backend).or_default().push(login);
+    };
+    let evidence = || tier.proxies.iter().map(|(_, proxy)| proxy);
+    let mut regulars = BTreeMap::<_, Vec<_>>::new();
+    for report in evidence().flat_map(|proxy| &proxy.regular_users) {
+        regulars.entry(report.backend).or_default().push(report);
+    }
+    let mut rejections = Rejections::new();
+    for (backend, reports) in regulars {
+        let users = UserSample::union(reports.iter().map(|report| &report.users));
+        let rejected = reports.iter().flat_map(|report| &report.rejected);
+        let rejected = Vec::from_iter(rejected.filter(|login| counts(login, of_logins(login))));
+        if are_most(&rejected, &users) {
+            rejections.insert(backend, rejected);
         }
     }
-    by_backend
+    for login in evidence()
+        .flat_map(|proxy| &proxy.rejected_logins)
+        .filter(|login| counts(login, of_logins(login).min(of_deliveries(login))))
+    {
+        rejections.entry(login.backend).or_default().push(login);
+    }
+    // Of a user's rejections the latest must count.
+    for logins in rejections.values_mut() {
+        logins.sort_by_key(|login| login.age);
+    }
+    rejections
+}
+
+/// Whether over half of the `users` have one of these `logins`.
+fn are_most(logins: &[&RejectedLogin], users: &UserSample) -> bool {
+    let rejected = BTreeSet::from_iter(logins.iter().map(|login| login.user));
+    let among = users.ages().filter(|(user, _)| rejected.contains(user));
+    2 * among.count() > users.ages().count()
+}
+
+/// The backends that have rejected enough known clients since their last success, and still do.
+pub(super) fn symptoms<'a>(rejections: &Rejections<'_>, tier: &TierEvidence) -> Vec<Symptom<'a>> {
+    rejections
         .values()
         .filter_map(|logins| symptom(logins, tier))
         .collect()

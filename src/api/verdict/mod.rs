@@ -5,7 +5,7 @@
 //!
 //! | module | what it is about |
 //! |---|---|
-//! | `evidence`, `watched` | what each proxy reports |
+//! | `evidence`, `checked_backend`, `watched` | what each proxy reports |
 //! | `outcomes`, `unproven`, `silence`, `lost_users` | the rules for real logins and deliveries |
 //! | `backends`, `tls_checks`, `proxies`, `certificates`, `aliases`, `clocks` | the rules that need no clients |
 //! | `unchecked` | the rule for backends that nothing checks behind Dovecot's login processes |
@@ -20,6 +20,7 @@
 mod aliases;
 mod backends;
 mod certificates;
+mod checked_backend;
 mod clocks;
 mod delayed_addresses;
 mod document;
@@ -39,6 +40,7 @@ mod unchecked;
 mod unproven;
 mod watched;
 
+pub use checked_backend::CheckedBackend;
 pub use document::{
     Answer, Cause, Condition, Culprit, CulpritKind, Finding, ShowVerdict, UnknownProxy, Verdict,
 };

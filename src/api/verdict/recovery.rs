@@ -1,6 +1,6 @@
 //! Names what keeps health from a failover or a return, and the remedy.
 //!
-//! These findings are only listed. What users suffer meanwhile has its own finding.
+//! What users suffer meanwhile has its own finding, so these page nobody.
 
 use std::collections::BTreeMap;
 
@@ -90,6 +90,15 @@ fn symptom<'a>(id: BackendId, exception: RecoveryException) -> Option<Symptom<'a
             "only checks with failover = false fail at {}: repair that service, or run `homing backend disable`",
             HEALTH,
         ),
+        // A standby has no other finding, and its pair would not fail over.
+        RecoveryException::RejectedCheck => Some(Symptom::new(
+            Place::Backend(id),
+            Answer::AtRisk,
+            Cause::NoFailover,
+            "a check that another backend has passed is rejected at {}, which will neither return to service nor take \
+             over a pair by itself: repair its passdb or certificate",
+            HEALTH,
+        )),
         RecoveryException::Unknown => None,
     }
 }

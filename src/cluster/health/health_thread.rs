@@ -397,7 +397,7 @@ impl Worker {
             self.next_beat = now.after(HEARTBEAT_INTERVAL);
             let outcomes = &self.setup.user_table.outcomes;
             self.health
-                .observe_logins(|backend| outcomes.user_logins(backend, now), now);
+                .observe_logins(|backend| outcomes.user_logins(backend, now));
             self.tell_all();
         }
         self.setup
@@ -420,6 +420,9 @@ impl Worker {
     fn probe_sessions(&mut self) {
         for ((backend, protocol), at) in self.setup.mail.session_probes.take_passes() {
             self.health.session_passed(backend, protocol, at);
+        }
+        for (backend, at) in self.setup.mail.session_probes.take_probed() {
+            self.health.session_probed(backend, at);
         }
         if self.now < self.next_session_probe {
             return;

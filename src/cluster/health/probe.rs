@@ -49,7 +49,7 @@ impl Probing {
         let kind = match error {
             _ if inquiry.awaits_inbox() => FailureKind::AfterLogin,
             Closed | TimedOut | NoGreeting if inquiry.awaits_greeting() => FailureKind::NoGreeting,
-            Closed if inquiry.awaits_login() => FailureKind::NoGreeting,
+            Closed if inquiry.awaits_login() => FailureKind::ClosedAtLogin,
             Tls(error) if matches!(error.kind(), UntrustedPeer | CertificateRejected) => {
                 FailureKind::Rejected
             }

@@ -6,7 +6,8 @@ use super::{Health, Verdict};
 use crate::Wall;
 use homing_wire::health::{
     DefaultCheck, FenceDelay, FenceLock, FenceResult, KNOWS_ACTS, KNOWS_CHECKS, KNOWS_CLIENTS,
-    KNOWS_DELAYS, KNOWS_FENCE, KNOWS_NOT_ACCEPTING, KNOWS_SESSIONS, Line, MINOR, UserLogins,
+    KNOWS_DELAYS, KNOWS_FENCE, KNOWS_NOT_ACCEPTING, KNOWS_PROBING, KNOWS_SESSIONS, Line, MINOR,
+    NEEDS_LOGINS, UserLogins,
 };
 use homing_wire::identity::BackendId;
 
@@ -20,6 +21,7 @@ pub struct AlreadySent {
     greeted: bool,
     votes: BTreeMap<BackendId, (Verdict, Wall)>,
     alive: BTreeSet<BackendId>,
+    probing: BTreeSet<BackendId>,
     sessions: BTreeMap<BackendId, BTreeSet<&'static str>>,
     logins: BTreeMap<BackendId, UserLogins>,
     fence_delays: BTreeMap<BackendId, Option<FenceDelay>>,
@@ -64,7 +66,13 @@ impl AlreadySent {
         }
         for (&id, backend) in &view.backends {
             self.say_of_backend(id, health, out);
-            if self.minor >= KNOWS_DELAYS {
+            if self.minor >= KNOWS_PROBING {
+                let is_probing = health.probes_sessions(id);
+                if update(&mut self.probing, id, is_probing) {
+                    Line::Probing(id, is_probing).write(out);
+                }
+            }
+            if self.minor == NEEDS_LOGINS {
                 self.say_logins(id, health.rejections.logins_at(id), out);
             }
             if self.minor >= KNOWS_SESSIONS {
@@ -76,6 +84,7 @@ impl AlreadySent {
             .extract_if(.., |backend, _| !view.backends.contains_key(backend));
         for (backend, _) in gone {
             self.alive.remove(&backend);
+            self.probing.remove(&backend);
             self.sessions.remove(&backend);
             self.logins.remove(&backend);
             self.fence_delays.remove(&backend);
@@ -144,11 +153,7 @@ impl AlreadySent {
             .write(out);
         }
         let is_alive = knows_full && health.sees_life(backend);
-        let is_news = match is_alive {
-            true => self.alive.insert(backend),
-            false => self.alive.remove(&backend),
-        };
-        if is_news {
+        if update(&mut self.alive, backend, is_alive) {
             Line::Alive(backend, is_alive).write(out);
         }
     }
@@ -209,5 +214,14 @@ impl AlreadySent {
     /// The number of the last beat.
     pub fn beat(&self) -> u64 {
         self.beat
+    }
+}
+
+/// Adds a backend to a set, or removes it. Returns whether that has changed the set.
+fn update(set: &mut BTreeSet<BackendId>, backend: BackendId, is_member: bool) -> bool {
+    if is_member {
+        set.insert(backend)
+    } else {
+        set.remove(&backend)
     }
 }

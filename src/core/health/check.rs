@@ -32,8 +32,10 @@ pub struct Failure {
 pub enum FailureKind {
     /// The host has refused the connection: its kernel works, and its mail server may be restarting.
     Refused,
-    /// The backend has not greeted, or has closed the connection at the login. Dovecot does so at a `process_limit`.
+    /// The backend has not greeted, as at the `process_limit` of Dovecot's login service.
     NoGreeting,
+    /// The backend has closed the connection at the login, as at the `process_limit` of Dovecot's mail service.
+    ClosedAtLogin,
     /// The check's password was rejected, or a certificate of either side. That may be the fault of the check alone.
     Rejected,
     /// The backend has accepted the login, and has not opened INBOX.
@@ -41,6 +43,13 @@ pub enum FailureKind {
     /// Any other failure, such as a temporary one of the login.
     #[default]
     Other,
+}
+
+impl FailureKind {
+    /// Whether a backend at a process limit fails in this way.
+    fn may_be_limit(self) -> bool {
+        matches!(self, FailureKind::NoGreeting | FailureKind::ClosedAtLogin)
+    }
 }
 
 /// How often a check is made, and what counts.
@@ -118,12 +127,14 @@ pub struct Watch {
     history: u64,
     /// The number of results in the history.
     results: u32,
-    /// The last failures, the latest in the lowest bit; 1: it was not a missing greeting.
+    /// The last failures, the latest in the lowest bit; 1: a process limit does not explain it.
     other_failures: u64,
     /// When the backend has last shown in another way that it works.
     sign_of_life: Option<Mono>,
     /// The failed probes that have begun since then. `None`: there was no sign during the present trouble.
     failures_since_sign: Option<u32>,
+    /// When a session at the backend was last probed that would show a completed command.
+    pub session_probed: Option<Mono>,
     /// When the last probe began that has ended, or could not be made.
     pub probed: Option<Mono>,
     /// The failure of a probe that began earlier is no vote.
@@ -160,6 +171,7 @@ impl Watch {
             other_failures: 0,
             sign_of_life: None,
             failures_since_sign: None,
+            session_probed: None,
             probed: None,
             valid_from: now,
             begun: now,
@@ -225,9 +237,20 @@ impl Watch {
         self.failing.or(self.probed.filter(|_| self.by_share))
     }
 
-    /// Whether something is wrong, and at least half of the last `fall` failures were missing greetings. A full backend
+    /// Whether the check fails, and is down or has never passed. After a power cut a proxy has no earlier pass.
+    pub fn is_out(&self) -> bool {
+        self.in_trouble().is_some() && (self.state == State::Down || self.last_passed.is_none())
+    }
+
+    /// Whether the check fails at its login or after it, where the backend needs a mail process and its storage.
+    pub fn fails_at_login(&self) -> bool {
+        use FailureKind::{AfterLogin, ClosedAtLogin};
+        self.in_trouble().is_some() && matches!(self.last_failure, ClosedAtLogin | AfterLogin)
+    }
+
+    /// Whether the check fails, and a process limit explains at least half of the last `fall` failures. A full backend
     /// also fails a probe in other ways now and then: it greets just before the timeout, or drops the client for another.
-    pub fn lacks_only_greeting(&self, rhythm: Rhythm) -> bool {
+    pub fn may_be_at_limit(&self, rhythm: Rhythm) -> bool {
         let count = rhythm.fall.clamp(1, HISTORY);
         let others = (self.other_failures & (u64::MAX >> (HISTORY - count))).count_ones();
         self.in_trouble().is_some() && 2 * others <= count
@@ -239,11 +262,11 @@ impl Watch {
             .is_some_and(|failures| failures < rhythm.fall)
     }
 
-    /// Whether a probe has lacked its greeting, or is about to fail, and no sign of life is younger than that probe.
+    /// Whether a probe may have met a process limit, or is about to fail, and no sign of life is younger than that probe.
     pub fn needs_sign_of_life(&self, rhythm: Rhythm, now: Mono) -> bool {
         let is_overdue = self.running && now.since(self.begun) >= rhythm.timeout / 2;
         is_overdue && !self.has_lived_during_probe(rhythm)
-            || self.lacks_only_greeting(rhythm) && self.sign_of_life < self.probed
+            || self.may_be_at_limit(rhythm) && self.sign_of_life < self.probed
     }
 
     /// Whether the backend has worked while the last probe waited. A sign early in the first probe that fails may be
@@ -274,8 +297,7 @@ impl Watch {
         if failure.kind == FailureKind::Refused {
             self.restart_ends.get_or_insert(now.after(RESTART_TIME));
         }
-        self.other_failures =
-            self.other_failures << 1 | u64::from(failure.kind != FailureKind::NoGreeting);
+        self.other_failures = self.other_failures << 1 | u64::from(!failure.kind.may_be_limit());
         self.failures_since_sign = if self.has_lived_during_probe(rhythm) {
             Some(0)
         } else {

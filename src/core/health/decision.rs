@@ -59,6 +59,8 @@ pub enum Decision {
     Fenced(String),
     /// Health has taken it down, and does not bring it back though it is good, or nobody knows any more.
     ReturnBlocked(Obstacle),
+    /// Health has taken it down, and it rejects the password or certificate of a check that another backend has passed.
+    DownAndRejecting,
     /// Health has taken it down too often. It is good, and comes back if it stays so for this many seconds.
     HoldDown(u64),
     /// The backend is a standby that was down when its primaries failed. It is good, and stays down.
@@ -125,6 +127,9 @@ capacity: Capacity { serving, needed, .. },
                 f.write_str("down by health, and good: health_act is off, homing backend enable brings it back")
             }
             Decision::ReturnBlocked(why) => write!(f, "down by health, and good: {why}"),
+            Decision::DownAndRejecting => {
+                f.write_str("down by health, and rejects a check that another backend has passed")
+            }
             Decision::HoldDown(seconds) => write!(
                 f,
                 "down by health, and good: it has failed again and again, and waits {seconds} s"
@@ -145,7 +150,7 @@ impl Decision {
         let stays = |decision: &Decision| {
             matches!(
                 decision,
-                Decision::ReturnBlocked(_) | Decision::StaleStandby
+                Decision::ReturnBlocked(_) | Decision::StaleStandby | Decision::DownAndRejecting
             )
         };
         before.is_none_or(|before| before.word() != self.word() || stays(self) != stays(before))
@@ -160,6 +165,7 @@ impl Decision {
             | Decision::Unfenced(_)
             | Decision::GoingDown
             | Decision::StaleStandby
+            | Decision::DownAndRejecting
             | Decision::ReturnBlocked(_) => Level::Warning,
             Decision::Down
             | Decision::Fenced(_)
@@ -186,6 +192,7 @@ impl Decision {
             Decision::Down
             | Decision::Fenced(_)
             | Decision::ReturnBlocked(_)
+            | Decision::DownAndRejecting
             | Decision::HoldDown(_)
             | Decision::StaleStandby => "down",
             Decision::SlowStart(_) => "rising",

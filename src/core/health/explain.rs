@@ -17,7 +17,7 @@ impl Health {
             // A drain keeps the mark beyond the overload.
             (BackendState::Full { .. }, Verdict::Good) => Decision::InService,
             (BackendState::Full { .. }, _) => Decision::NotAccepting {
-                gets_new_users: false,
+                gets_new_users: observed.is_last_resort && observed.backend.weight > 0,
             },
             (BackendState::Fencing(status), _) => Decision::Unfenced(status.clone()),
             (BackendState::GoingDown, _) if !observed.backend.down => Decision::GoingDown,
@@ -83,6 +83,9 @@ impl Health {
         let dispute = observed.backend.standby_dispute.map(Obstacle::Standby);
         match dispute.or_else(|| self.tier_obstacle()) {
             _ if !observed.is_checked => Decision::ReturnBlocked(Obstacle::Unchecked),
+            _ if observed.vote != Verdict::Good && self.is_rejecting(observed.id) => {
+                Decision::DownAndRejecting
+            }
             _ if observed.vote != Verdict::Good => self
                 .fenced_for(observed.id)
                 .map_or(Decision::Down, Decision::Fenced),
@@ -111,6 +114,7 @@ impl Health {
                 && watch.state == State::Down
                 && watch.last_failure != FailureKind::Rejected
         });
+        let is_drained_and_up = backend.is_drained && !backend.down;
         Some(match self.decisions.get(&id)? {
             Decision::ManualOverride if !backend.down => RecoveryException::HeldUp,
             // This proxy may only lack the mark by which health has taken the backend down.
@@ -140,6 +144,7 @@ impl Health {
             }
             Decision::Floor(_) => RecoveryException::Floor,
             Decision::SharedFailure { .. } => RecoveryException::SharedFailure,
+            _ if !is_drained_and_up && self.is_rejecting(id) => RecoveryException::RejectedCheck,
             _ if is_disputed => RecoveryException::SplitVote,
             Decision::InService if only_alerts && !self.fails_here(id) => {
                 RecoveryException::AlertOnly

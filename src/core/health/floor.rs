@@ -11,11 +11,13 @@ use homing_wire::identity::BackendId;
 /// The backends of a tag that count for the floor. Those that an operator has disabled or drained do not.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Capacity {
-    /// The backends that take new users.
+    /// The backends that take new users, or are `full`.
     pub serving: u32,
+    /// The serving backends that have lost their weight because they are full.
+    pub full: u32,
     /// The backends that health has taken out, or is about to.
     pub taken_out: u32,
-    /// How many must take new users.
+    /// How many must serve.
     pub needed: u32,
 }
 
@@ -42,12 +44,16 @@ pub(super) fn of_tag(tag: &[u8]) -> String {
 }
 
 impl Health {
-    /// The capacity of a backend's tag, if too few would be left without the backend. One that is missing from DNS stays
-    /// only as the last.
+    /// The capacity of a backend's tag, if too few would be left after the `vote` against the backend. One that is
+    /// missing from DNS stays only as the last.
+    ///
+    /// Beside a failed backend a full one counts, since it serves more users than a dead one. Beside another full one it
+    /// does not, or all could lose their weight.
     pub(super) fn floor(
         &self,
         id: BackendId,
         backend: &Backend,
+        vote: Verdict,
         capacities: &Capacities<'_>,
         view: &View,
     ) -> Option<Capacity> {
@@ -55,7 +61,10 @@ impl Health {
         {
             return None;
         }
-        let capacity = *capacities.get(&*backend.tag)?;
+        let mut capacity = *capacities.get(&*backend.tag)?;
+        if vote != Verdict::Failed {
+            capacity.serving -= capacity.full;
+        }
         if backend.is_missing_from_dns {
             return (capacity.serving == 0).then_some(Capacity {
                 serving: 1,
@@ -63,21 +72,19 @@ impl Health {
                 ..capacity
             });
         }
-        let left = capacity.serving - u32::from(self.is_serving(id, backend));
+        let own = u32::from(self.is_in_service(id, backend));
+        let left = capacity.serving.saturating_sub(own);
         (left < capacity.needed).then_some(capacity)
     }
 
-    /// Whether a backend takes new users, and health is not about to change that.
-    pub(super) fn is_serving(&self, id: BackendId, backend: &Backend) -> bool {
+    /// Whether a backend takes new users or is only full, and health is not about to take it down.
+    pub(super) fn is_in_service(&self, id: BackendId, backend: &Backend) -> bool {
         let mark = self.marks.get(id);
-        takes_users(backend) && mark.kind != Kind::Falling && mark.withdrawn_weight().is_none()
-    }
-
-    /// Whether a backend that is not serving would do so without health.
-    fn is_taken_out(&self, id: BackendId, backend: &Backend) -> bool {
-        let mark = self.marks.get(id);
-        mark.is_down_by_health() && backend.weight > 0
-            || mark.withdrawn_weight().is_some() && !backend.is_drained
+        if mark.withdrawn_weight().is_some() {
+            !backend.down && !backend.is_drained && PairRole::serves(backend.role)
+        } else {
+            takes_users(backend) && mark.kind != Kind::Falling
+        }
     }
 
     /// Whether a backend is missing from DNS and fails. It does not count for the floor, and shares no failure.
@@ -94,9 +101,11 @@ impl Health {
             if !PairRole::serves(backend.role) || self.has_vanished(id, backend, view) {
                 continue;
             }
-            if self.is_serving(id, backend) {
+            let mark = self.marks.get(id);
+            if self.is_in_service(id, backend) {
                 capacity.serving += 1;
-            } else if self.is_taken_out(id, backend) {
+                capacity.full += u32::from(mark.withdrawn_weight().is_some());
+            } else if mark.is_down_by_health() && backend.weight > 0 {
                 capacity.taken_out += 1;
             }
         }

@@ -100,7 +100,9 @@ impl Health {
                 .fence_status(id, backend, now)
                 .is_some_and(|status| status.is_lasting()),
             (Kind::Held, _) | (_, Verdict::Good | Verdict::NotAccepting) => false,
-            (_, Verdict::Failed) => self.floor(id, backend, capacities, view).is_none(),
+            (_, vote @ Verdict::Failed) => {
+                self.floor(id, backend, vote, capacities, view).is_none()
+            }
             (_, Verdict::Unknown) => {
                 !self.is_outvoted(id, view, now) && self.watches_of(id).any(awaits_votes)
             }

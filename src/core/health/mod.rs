@@ -312,7 +312,7 @@ impl Health {
         if self.policy.checks != policy.checks {
             let numbers = Renumbering::between(&self.policy.checks, &policy.checks);
             numbers.apply(&mut self.watches);
-            numbers.apply(&mut self.rejections.checks);
+            self.rejections.renumber(&numbers);
             self.shared_failures.renumber(&numbers);
             self.fence.renumber(&numbers);
         }
@@ -397,9 +397,10 @@ impl Health {
         {
             self.note_sign_of_life(probe.backend, plan.protocol, Some(plan.port), now);
         }
-        let is_excused =
+        // The backend has responded, so a rejection ends a row of failures. `rejections` keeps it.
+        let is_rejected =
             self.watches.contains_key(&probe) && self.note_rejection(probe, &result, now, wall);
-        let result = if is_excused { Ok(()) } else { result };
+        let result = if is_rejected { Ok(()) } else { result };
         let was_down = self.has_check_down(probe.backend);
         let Some(watch) = self.watches.get_mut(&probe) else {
             return;
@@ -411,7 +412,7 @@ impl Health {
         if says(watch) != said {
             self.news += 1;
         }
-        if !changed || is_excused {
+        if !changed || is_rejected {
             return;
         }
         if watch.state != State::Down {
@@ -476,6 +477,11 @@ impl Health {
             && !self.is_full(probe, watch)
     }
 
+    /// Whether this check lets the proxy vote `good`.
+    fn votes_good(&self, probe: Probe, watch: &Watch) -> bool {
+        watch.says() == Verdict::Good && !self.rejections.abstains(probe)
+    }
+
     /// Our own verdict about a backend, since when, and why. Checks that fail at too many backends have no part in it.
     pub fn verdict(&self, backend: BackendId) -> (Verdict, Wall, &str) {
         let (mut good, mut since) = (None, Wall::default());
@@ -488,12 +494,12 @@ impl Health {
             let why = watch.error.as_deref().unwrap_or_default();
             match watch.says() {
                 Verdict::Failed if self.is_full(probe, watch) => {
-                    full = Some((Verdict::NotAccepting, watch.since, why));
+                    full.get_or_insert((Verdict::NotAccepting, watch.since, why));
                 }
                 _ if self.votes_failed(probe, watch) => {
                     return (Verdict::Failed, watch.since, why);
                 }
-                says => good = Some(says == Verdict::Good && good != Some(false)),
+                _ => good = Some(self.votes_good(probe, watch) && good != Some(false)),
             }
         }
         let verdict = match good {
@@ -566,6 +572,7 @@ impl Health {
             self.marks.forget_absent(is_there, now);
         }
         self.me = Some(view.me);
+        self.review_rejections();
         self.apply_overrides(&view);
         self.take_recalled(view.handshaked, &view.backends, now);
         self.commands.retain(|backend, _| is_there(*backend));

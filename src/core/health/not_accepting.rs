@@ -73,9 +73,27 @@ impl Health {
             || self.votes.any_has_sessions(id, matters, self.now)
     }
 
+    /// A session at a backend was probed at this time, and would show a completed command: it is uncompressed IMAP.
+    pub fn session_probed(&mut self, backend: BackendId, at: Mono) {
+        for (_, watch) in self.watches.range_mut(Probe::all_of(backend)) {
+            watch.session_probed = Some(at);
+        }
+    }
+
+    /// Whether a check fails at its login, and this proxy would see the backend complete commands.
+    pub(super) fn probes_sessions(&self, backend: BackendId) -> bool {
+        self.watches_of(backend).any(|(probe, watch)| {
+            // Sessions are probed again after each failure of the check.
+            let round = self.policy.checks[probe.check].rhythm.round_time();
+            let is_recent = |at| self.now.since(at) < round;
+            watch.fails_at_login() && watch.session_probed.is_some_and(is_recent)
+        })
+    }
+
     /// A backend has responded in `protocol`. That counts only while it has sessions to protect.
     ///
-    /// `port`: where the backend has greeted. That says nothing for the checks of the same port.
+    /// `port`: where the backend has greeted. That says nothing for the checks of the same port. Nor does it excuse a
+    /// failure at the login while any proxy probes sessions: a hung mount fills the process limit too, and LMTP greets.
     pub(super) fn note_sign_of_life(
         &mut self,
         backend: BackendId,
@@ -84,11 +102,14 @@ impl Health {
         at: Mono,
     ) {
         let before = self.sees_life(backend);
+        let awaits_command = port.is_some()
+            && (self.probes_sessions(backend) || self.votes.any_probes_sessions(backend, self.now));
         for (check, plan) in self.policy.checks.iter().enumerate() {
             if Some(plan.port) != port
                 && shows_life(protocol, plan.protocol)
                 && self.has_protected_sessions(backend, plan.protocol)
                 && let Some(watch) = self.watches.get_mut(&Probe { backend, check })
+                && !(awaits_command && watch.fails_at_login())
             {
                 watch.note_sign_of_life(at);
             }
@@ -100,7 +121,7 @@ impl Health {
     pub(super) fn sees_life(&self, backend: BackendId) -> bool {
         self.watches_of(backend).any(|(probe, watch)| {
             let rhythm = self.policy.checks[probe.check].rhythm;
-            watch.lacks_only_greeting(rhythm) && watch.has_sign_of_life(rhythm)
+            watch.may_be_at_limit(rhythm) && watch.has_sign_of_life(rhythm)
         })
     }
 
@@ -110,6 +131,6 @@ impl Health {
         // A proxy's next process needs a failed probe of its own before it reports a sign.
         let grace = rhythm.detection_time();
         let others_see_life = || self.votes.any_sees_life(probe.backend, grace, self.now);
-        watch.lacks_only_greeting(rhythm) && (watch.has_sign_of_life(rhythm) || others_see_life())
+        watch.may_be_at_limit(rhythm) && (watch.has_sign_of_life(rhythm) || others_see_life())
     }
 }

@@ -14,7 +14,7 @@ use homing_wire::identity::BackendId;
 pub(super) enum BackendState {
     /// Up, and left to health.
     InService,
-    /// Up, and without its weight because it greets no new client.
+    /// Up, and greets no new client. It has weight 0 while another backend takes new users.
     Full {
         /// The operator's weight.
         weight: u32,
@@ -51,6 +51,8 @@ pub(super) struct Observation<'v> {
     pub vote: Verdict,
     /// The capacity of the tag, if the floor keeps this failed or full backend in service.
     pub floor: Option<Capacity>,
+    /// No backend of the tag takes new users, unless a full one does.
+    pub is_last_resort: bool,
     /// A check of some proxy applies to the backend.
     pub is_checked: bool,
     /// The seconds for which a flapping backend must still pass its checks.
@@ -100,8 +102,11 @@ impl Health {
             mark: self.marks.get(id),
             vote,
             floor: should_leave
-                .then(|| self.floor(id, backend, capacities, view))
+                .then(|| self.floor(id, backend, vote, capacities, view))
                 .flatten(),
+            is_last_resort: capacities
+                .get(&*backend.tag)
+                .is_some_and(|capacity| capacity.serving == capacity.full),
             is_checked: self.is_checked(id, now),
             hold_down: self.hold_down(id, backend, view, now),
             is_stale_standby: self.is_stale_standby(backend, view, now),

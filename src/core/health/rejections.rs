@@ -1,13 +1,16 @@
-//! Checks whose password or certificate is rejected.
+//! Checks whose password or certificate is rejected (docs/guides/health-checks.md).
 //!
-//! A check's account expires, and a renewed certificate may come from a CA that only the check lacks. The backend has
-//! responded then, so the probe counts as passed in the votes, and is shown as failed. It counts as failed once users'
-//! logins fail there too, and none succeeds at any proxy. That lasts until a login or the check succeeds: a backend that
-//! is down gets no logins, and must not return for lack of them.
+//! A check's account expires more often than one backend loses its passdb, so a rejection never takes a backend down.
+//!
+//! | the last answer of another backend to that check | the rejected check |
+//! |---|---|
+//! | was a pass, even if that backend has died since | abstains: the backend neither returns nor takes over a pair |
+//! | was never a pass | counts as passed, since the fault is the check's own |
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Failure, FailureKind, Health, Probe, State, Step};
+use super::renumbering::Renumbering;
+use super::{Failure, FailureKind, Health, Probe, State, Step, Verdict, Watch};
 use crate::ring::Level;
 use crate::{Mono, Wall};
 use homing_wire::health::UserLogins;
@@ -22,43 +25,85 @@ pub(super) struct Rejection {
     pub began: Mono,
     /// How many probes were rejected.
     pub count: u32,
-    /// Users have failed too.
-    is_confirmed: bool,
 }
 
-/// The rejected checks of this proxy, and its users' logins at their backends.
+/// The rejected checks of this proxy.
 #[derive(Debug, Default)]
 pub(super) struct Rejections {
-    pub checks: BTreeMap<Probe, Rejection>,
+    checks: BTreeMap<Probe, Rejection>,
+    /// The checks to which some backend's last answer was a pass, or which some backend has not been asked yet.
+    accepted: BTreeSet<usize>,
+    /// Users' logins at the backends that reject a check. Only proxies of 1.3.0 decide by them.
     logins: BTreeMap<BackendId, UserLogins>,
 }
 
 impl Rejections {
-    /// The users' logins at a backend, as this proxy reports them to the other proxies.
+    pub fn get(&self, probe: Probe) -> Option<&Rejection> {
+        self.checks.get(&probe)
+    }
+
+    /// Whether a check is rejected, and the fault may be the backend's.
+    pub fn abstains(&self, probe: Probe) -> bool {
+        self.checks.contains_key(&probe) && self.accepted.contains(&probe.check)
+    }
+
+    /// The users' logins at a backend, as this proxy reports them.
     pub fn logins_at(&self, backend: BackendId) -> UserLogins {
         self.logins.get(&backend).cloned().unwrap_or_default()
+    }
+
+    /// Keeps the rejections through a reload. The next look fills `accepted` again.
+    pub fn renumber(&mut self, numbers: &Renumbering) {
+        numbers.apply(&mut self.checks);
     }
 }
 
 impl Health {
     /// Asks `logins_at` for the recent logins at each backend that rejects a check. Call it about once a second.
-    pub fn observe_logins(&mut self, logins_at: impl Fn(BackendId) -> UserLogins, now: Mono) {
-        let Rejections { checks, logins } = &mut self.rejections;
-        checks.retain(|probe, _| self.watches.contains_key(probe));
+    pub fn observe_logins(&mut self, logins_at: impl Fn(BackendId) -> UserLogins) {
+        let Rejections { checks, logins, .. } = &mut self.rejections;
         *logins = checks
             .keys()
             .map(|probe| (probe.backend, logins_at(probe.backend)))
             .collect();
-        for (probe, rejection) in checks {
-            let of_others = self.votes.logins_at(probe.backend, now);
-            let all = Vec::from_iter(of_others.chain(logins.get(&probe.backend)));
-            let failing = BTreeSet::from_iter(all.iter().flat_map(|logins| &logins.failing));
-            rejection.is_confirmed |= failing.len() >= UserLogins::ENOUGH;
-            rejection.is_confirmed &= !all.iter().any(|logins| logins.has_success);
-        }
     }
 
-    /// Notes the `result` of a probe. Returns whether it is a rejection that counts as a pass.
+    /// Finds the checks whose rejections abstain. After a start any backend may be probed first, so one that has not
+    /// been probed counts like a pass.
+    pub(super) fn review_rejections(&mut self) {
+        let rejected = &mut self.rejections.checks;
+        rejected.retain(|probe, _| self.watches.contains_key(probe));
+        let accepting = self.watches.iter().filter(|&(&probe, watch)| {
+            (watch.last_passed.is_some() || watch.probed.is_none()) && self.is_pass_accepted(probe)
+        });
+        self.rejections.accepted = accepting.map(|(probe, _)| probe.check).collect();
+    }
+
+    /// The checks that some backend passes now.
+    pub(super) fn passing_checks(&self) -> BTreeSet<usize> {
+        let passes = |&(&probe, watch): &(&Probe, &Watch)| {
+            watch.says() == Verdict::Good && self.is_pass_accepted(probe)
+        };
+        let passing = self.watches.iter().filter(passes);
+        passing.map(|(probe, _)| probe.check).collect()
+    }
+
+    /// Whether the last pass in a probe's [`Watch`] shows that the check's password and certificate are accepted.
+    fn is_pass_accepted(&self, probe: Probe) -> bool {
+        self.rejections.get(probe).is_none() && !self.probes_host_only(probe)
+    }
+
+    /// Whether only an abstaining check keeps a backend from being good, and has been rejected `fall` times.
+    pub(super) fn is_rejecting(&self, backend: BackendId) -> bool {
+        let has_lasted = |(&probe, rejection): (&Probe, &Rejection)| {
+            self.rejections.abstains(probe)
+                && rejection.count >= self.policy.checks[probe.check].rhythm.fall
+        };
+        let mut rejections = self.rejections.checks.range(Probe::all_of(backend));
+        rejections.any(has_lasted) && !self.fails_here(backend)
+    }
+
+    /// Notes the `result` of a probe. Returns whether it is the rejection of a check that votes.
     pub(super) fn note_rejection(
         &mut self,
         probe: Probe,
@@ -83,17 +128,16 @@ impl Health {
             since: date,
             began: now,
             count: 0,
-            is_confirmed: false,
         });
         rejection.why.clone_from(&failure.why);
         rejection.count = rejection.count.saturating_add(1);
-        if rejection.count == plan.rhythm.fall && !rejection.is_confirmed {
+        if rejection.count == plan.rhythm.fall {
             let text = format!(
-                "health: backend {} fails check {}: {} (no failover unless users' logins fail there too)",
+                "health: backend {} fails check {}: {} (a rejection causes no failover)",
                 probe.backend, plan.name, failure.why
             );
             self.steps.push(Step::Say(Level::Warning, text));
         }
-        !rejection.is_confirmed
+        true
     }
 }

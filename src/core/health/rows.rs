@@ -18,6 +18,8 @@ pub struct Row {
     pub tag: Vec<u8>,
     /// Name of the check.
     pub check: String,
+    /// The name of the check's protocol; empty without a check.
+    pub protocol: &'static str,
     /// What the check says here.
     pub state: State,
     /// Since when the check has had this state.
@@ -34,6 +36,8 @@ pub struct Row {
     pub fails_after_login: bool,
     /// The last failure was a rejected password or certificate, which says nothing of users' logins.
     pub is_rejected: bool,
+    /// Some backend passes this check now, so its password and certificate are valid.
+    pub passes_somewhere: bool,
     /// What all proxies say of the backend, by all of their checks, this one included.
     pub tally: Tally,
     /// The votes on the backend, without this proxy's.
@@ -73,6 +77,7 @@ impl Health {
                 backend: id,
                 tag: backend.tag.clone(),
                 check: check.to_owned(),
+                protocol: "",
                 state: watch.map_or(State::Unknown, |watch| watch.state),
                 since: watch.map_or(backend.changed, |watch| watch.since),
                 changed: watch.map(|watch| watch.changed),
@@ -82,6 +87,7 @@ impl Health {
                 fails_after_login: watch
                     .is_some_and(|watch| watch.last_failure == FailureKind::AfterLogin),
                 is_rejected: watch.is_some_and(|watch| watch.last_failure == FailureKind::Rejected),
+                passes_somewhere: false,
                 tally: self.tally(id, now),
                 others: self.votes.tally(id, Insight::default(), now),
                 quorum,
@@ -92,10 +98,15 @@ impl Health {
                 down: backend.down,
             })
         };
+        let passing_checks = self.passing_checks();
         let of_check = |(probe, watch): (&Probe, &Watch)| {
             let plan = &self.policy.checks[probe.check];
-            let mut row = row(probe.backend, &plan.name, Some(watch))?;
-            if let Some(rejection) = self.rejections.checks.get(probe) {
+            let mut row = Row {
+                protocol: plan.protocol,
+                passes_somewhere: passing_checks.contains(&probe.check),
+                ..row(probe.backend, &plan.name, Some(watch))?
+            };
+            if let Some(rejection) = self.rejections.get(*probe) {
                 row.show_rejection(rejection, plan.rhythm.fall);
             }
             Some(row)
@@ -125,7 +136,7 @@ impl State {
 }
 
 impl Row {
-    /// Shows a rejection as the failure that it is, whether or not it votes.
+    /// Shows a rejection as a failure, although it is no vote.
     fn show_rejection(&mut self, rejection: &Rejection, fall: u32) {
         if self.is_failing && !self.is_rejected {
             return;

@@ -4,6 +4,9 @@
 //! users between them helps nobody. So its failures are left out of this proxy's votes, until it fails at fewer.
 //! Which are those shows only when all have been probed since: until then the check says nothing of one that fails,
 //! neither when a failure begins nor when it ends.
+//!
+//! One failed probe counts for that, since it only postpones a vote. The minutes that booting backends get before the
+//! fence command take more: a *shared outage*, in which the check is down at too many.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +25,10 @@ type Group = (usize, Vec<u8>);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Discard {
     /// The check fails at too many backends.
-    Shared,
+    Shared {
+        /// The check is even down at too many.
+        is_outage: bool,
+    },
     /// The check may still turn out to fail at too many backends.
     Premature,
 }
@@ -33,6 +39,7 @@ struct SharedFailure {
     /// When the check last failed at too many backends.
     at: Mono,
     is_now: bool,
+    is_outage: bool,
     /// Backends in service that fail the check, or all checks together.
     failing: u32,
     capacity: Capacity,
@@ -52,6 +59,8 @@ pub(super) struct SharedFailures {
 struct Survey {
     /// The backends that fail the check, and since when.
     failing: BTreeMap<BackendId, Mono>,
+    /// The failing backends at which the check is down, or has never passed.
+    down: BTreeSet<BackendId>,
     /// The backends that do not fail: when the last probe of each began; in order.
     probed: Vec<Option<Mono>>,
     /// The last error of one that would be taken down.
@@ -69,7 +78,7 @@ impl Survey {
 impl SharedFailures {
     /// Whether a check must be left out of what is said of a backend.
     pub(super) fn leaves_out(&self, probe: Probe) -> bool {
-        self.discarded.get(&probe) == Some(&Discard::Shared)
+        matches!(self.discarded.get(&probe), Some(Discard::Shared { .. }))
     }
 
     /// Keeps what is known of the checks that a reload has not changed.
@@ -81,12 +90,11 @@ impl SharedFailures {
         self.checks.extend(kept);
     }
 
-    /// All checks that are left out.
-    pub(super) fn left_out(&self) -> impl Iterator<Item = Probe> {
-        self.discarded
-            .keys()
-            .copied()
-            .filter(|&probe| self.leaves_out(probe))
+    /// The checks that are part of a shared outage.
+    pub(super) fn in_outage(&self) -> impl Iterator<Item = Probe> {
+        let all = self.discarded.iter();
+        all.filter(|(_, discard)| **discard == Discard::Shared { is_outage: true })
+            .map(|(probe, _)| *probe)
     }
 
     /// Whether a check is left out, or it is too early to say that the backend fails it.
@@ -104,6 +112,37 @@ impl Capacity {
 
 fn count(number: usize) -> u32 {
     u32::try_from(number).unwrap_or(u32::MAX)
+}
+
+/// The checks that fail at too many backends, each with that number. `failing` selects the backends that count.
+fn find_shared<'s>(
+    capacities: &Capacities<'_>,
+    surveys: &'s BTreeMap<Group, Survey>,
+    failing: impl Fn(&Survey) -> BTreeSet<BackendId>,
+) -> BTreeMap<&'s Group, usize> {
+    let is_shared = |tag: &[u8], failing: usize| {
+        let capacity = capacities.get(tag).copied().unwrap_or_default();
+        capacity.is_shared(failing)
+    };
+    let mut shared = BTreeMap::new();
+    // Each check may fail at a few, and all of them together at too many.
+    let mut few = BTreeMap::<&[u8], (Vec<&Group>, BTreeSet<BackendId>)>::new();
+    for (group @ (_, tag), survey) in surveys {
+        let backends = failing(survey);
+        if is_shared(tag, backends.len()) {
+            shared.insert(group, backends.len());
+        } else if !backends.is_empty() {
+            let (groups, together) = few.entry(tag).or_default();
+            groups.push(group);
+            together.extend(backends);
+        }
+    }
+    for (tag, (groups, together)) in few {
+        if is_shared(tag, together.len()) {
+            shared.extend(groups.into_iter().map(|group| (group, together.len())));
+        }
+    }
+    shared
 }
 
 impl Health {
@@ -186,7 +225,7 @@ impl Health {
                 continue;
             }
             let is_held = self.marks.get(probe.backend).kind == Kind::Held;
-            let is_in_service = self.is_serving(probe.backend, backend)
+            let is_in_service = self.is_in_service(probe.backend, backend)
                 || self.can_cancel_failover(probe.backend, backend);
             if !is_in_service || is_held || !self.policy.checks[probe.check].failover {
                 continue;
@@ -196,6 +235,9 @@ impl Health {
             match watch.in_trouble() {
                 Some(since) => drop(seen.failing.insert(probe.backend, since)),
                 None => seen.probed.push(watch.probed),
+            }
+            if watch.is_out() {
+                seen.down.insert(probe.backend);
             }
             if watch.says() == Verdict::Failed {
                 seen.why.clone_from(&watch.error);
@@ -212,33 +254,22 @@ impl Health {
         seen: &BTreeMap<Group, Survey>,
         now: Mono,
     ) {
-        let capacity = |tag: &[u8]| capacities.get(tag).copied().unwrap_or_default();
-        // Each check may fail at a few, and all of them together at too many.
-        let mut few: BTreeMap<&[u8], BTreeSet<BackendId>> = BTreeMap::new();
-        for ((_, tag), seen) in seen {
-            if !capacity(tag).is_shared(seen.failing.len()) {
-                few.entry(tag).or_default().extend(seen.failing.keys());
-            }
-        }
         for shared in self.shared_failures.checks.values_mut() {
             shared.is_now = false;
         }
-        for (group, seen) in seen.iter().filter(|(_, seen)| !seen.failing.is_empty()) {
-            let (check, tag) = group;
-            let alone = seen.failing.len();
-            let failing = match capacity(tag).is_shared(alone) {
-                true => alone,
-                false => few.get(&**tag).map_or(0, BTreeSet::len),
-            };
-            if !capacity(tag).is_shared(failing) {
-                continue;
-            }
+        let outages = find_shared(capacities, seen, |seen| seen.down.clone());
+        let failures = find_shared(capacities, seen, |seen| {
+            seen.failing.keys().copied().collect()
+        });
+        for (group @ (check, tag), failing) in failures {
+            let seen = &seen[group];
             let known = self.shared_failures.checks.get(group);
             let mut shared = SharedFailure {
                 at: now,
                 is_now: true,
+                is_outage: outages.contains_key(group),
                 failing: count(failing),
-                capacity: capacity(tag),
+                capacity: capacities.get(&**tag).copied().unwrap_or_default(),
                 logged: known.is_some_and(|known| known.logged),
             };
             if let Some(why) = seen
@@ -278,8 +309,8 @@ impl Health {
             watch.in_trouble()?;
             let group = (probe.check, backend.tag.clone());
             let shared = self.shared_failures.checks.get(&group);
-            if shared.is_some_and(|shared| shared.is_now) {
-                return Some((probe, Discard::Shared));
+            if let Some(&SharedFailure { is_outage, .. }) = shared.filter(|shared| shared.is_now) {
+                return Some((probe, Discard::Shared { is_outage }));
             }
             let seen = seen.get(&group)?;
             let since = *seen.failing.get(&probe.backend)?;

@@ -27,7 +27,7 @@ impl Health {
     /// Whether a backend passes all checks here, or only this proxy's path to it is cut.
     fn has_no_objection(&self, backend: BackendId, view: &View) -> bool {
         self.watches_of(backend)
-            .all(|(_, watch)| watch.says() == Verdict::Good)
+            .all(|(&probe, watch)| self.votes_good(probe, watch))
             || self.is_only_unreachable(backend, view)
     }
 

@@ -46,8 +46,9 @@ impl Observation<'_> {
 
             (Full { weight }, Failed) => self.fail_over_full(*weight),
             (Full { weight }, _) if self.has_foreign_weight(*weight) => Action::AdoptWeight,
-            (Full { .. }, NotAccepting) if self.backend.weight > 0 => self.set_weight(0),
             (Full { weight }, vote) if vote == Good || !self.is_checked => self.leave_full(*weight),
+            (Full { weight }, _) if self.is_last_resort => self.keep_weight(*weight),
+            (Full { .. }, NotAccepting) => self.keep_weight(0),
             (Full { .. }, _) => Action::Wait,
 
             // A command that runs may still switch the backend off.
@@ -220,6 +221,13 @@ impl Observation<'_> {
                 ..self.mark
             }),
         }
+    }
+
+    fn keep_weight(&self, weight: u32) -> Action {
+        if self.backend.weight == weight {
+            return Action::Wait;
+        }
+        self.set_weight(weight)
     }
 
     /// A weight would end an operator's drain. An operator's new weight arrives before the mark that says whose it is.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{MAX_BACKENDS, Verdict};
 use crate::Mono;
 use homing_wire::health::{
-    DefaultCheck, FenceDelay, KNOWS_FENCE, KNOWS_NOT_ACCEPTING, KNOWS_SESSIONS, Line, UserLogins,
+    DefaultCheck, FenceDelay, KNOWS_FENCE, KNOWS_NOT_ACCEPTING, KNOWS_SESSIONS, Line,
 };
 use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
@@ -31,8 +31,8 @@ struct Peer {
     alive: BTreeSet<BackendId>,
     /// The protocols of the proxy's sessions at each backend.
     sessions: BTreeMap<BackendId, BTreeSet<String>>,
-    /// The logins of the proxy's users at each backend that rejects the proxy's checks.
-    logins: BTreeMap<BackendId, UserLogins>,
+    /// The backends whose sessions the proxy probes.
+    probing: BTreeSet<BackendId>,
     fence_delays: BTreeMap<BackendId, Option<FenceDelay>>,
     /// Since when the proxy has said on this connection that it cannot lead.
     unfit_since: Option<Mono>,
@@ -140,10 +140,11 @@ impl Votes {
                     peer.sessions.insert(*backend, protocols.clone());
                 }
             }
-            Line::Logins(backend, logins) => {
-                if peer.votes.contains_key(backend) {
-                    peer.logins.insert(*backend, logins.clone());
-                }
+            Line::Probing(backend, true) if peer.votes.contains_key(backend) => {
+                peer.probing.insert(*backend);
+            }
+            Line::Probing(backend, _) => {
+                peer.probing.remove(backend);
             }
             Line::FenceDelay(backend, delay) => {
                 if peer.fence_delays.len() < MAX_BACKENDS || peer.fence_delays.contains_key(backend)
@@ -152,7 +153,7 @@ impl Votes {
                 }
             }
             Line::Gone(backend) => {
-                peer.logins.remove(backend);
+                peer.probing.remove(backend);
                 peer.fence_delays.remove(backend);
                 peer.sessions.remove(backend);
                 peer.votes.remove(backend);
@@ -180,7 +181,11 @@ impl Votes {
                     self.default_checks.insert(from, checks);
                 }
             }
-            Line::Mark(_) | Line::FenceLock(_) | Line::FenceResult(_) | Line::Heard(_) => {}
+            Line::Logins(..)
+            | Line::Mark(_)
+            | Line::FenceLock(_)
+            | Line::FenceResult(_)
+            | Line::Heard(_) => {}
         }
     }
 
@@ -289,10 +294,10 @@ impl Votes {
         })
     }
 
-    /// What the proxies whose votes count say of their users' logins at a backend.
-    pub fn logins_at(&self, backend: BackendId, now: Mono) -> impl Iterator<Item = &UserLogins> {
+    /// Whether a proxy whose votes count probes its sessions at a backend.
+    pub fn any_probes_sessions(&self, backend: BackendId, now: Mono) -> bool {
         self.fresh(now)
-            .filter_map(move |(_, peer)| peer.logins.get(&backend))
+            .any(|(_, peer)| peer.probing.contains(&backend))
     }
 
     /// For each proxy that votes `failed`, its delay of the fence command.

@@ -92,7 +92,7 @@ impl Exchange {
         }
     }
 
-    fn is_exact(&self) -> bool {
+    pub fn is_exact(&self) -> bool {
         matches!(self.mode, Mode::Exact | Mode::Ending)
     }
 

@@ -64,6 +64,11 @@ pub struct SessionProbe {
 }
 
 impl SessionProbe {
+    /// Whether a session is IMAP whose commands are followed. Its backend then owes a response, or can be asked for one.
+    pub fn can_ask(scanner: &Scanner) -> bool {
+        matches!(&scanner.framing, Framing::Commands(it) if it.is_imap() && it.exchange.is_exact())
+    }
+
     /// The probe of the session that `scanner` follows, and the bytes that the backend must get now.
     pub fn begin(scanner: &Scanner) -> (SessionProbe, &'static [u8]) {
         let is_imap = matches!(&scanner.framing, Framing::Commands(it) if it.is_imap());

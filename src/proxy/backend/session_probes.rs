@@ -24,6 +24,8 @@ const AT_A_TIME: usize = 2;
 pub struct SessionProbes {
     /// When each backend has last passed one in each protocol, until the health thread takes that.
     passes: Mutex<BTreeMap<(BackendId, &'static str), Mono>>,
+    /// When each backend has last had a probe that can pass, until the health thread takes that.
+    probed: Mutex<BTreeMap<BackendId, Mono>>,
     budget: Mutex<ProbeBudget>,
     turn: AtomicUsize,
 }
@@ -77,6 +79,16 @@ impl SessionProbes {
     /// The network to a backend works, so further probes cost no session.
     pub fn note_reachable(&self, backend: BackendId) {
         self.budget.lock().reset(backend);
+    }
+
+    /// The session has a probe that passes if its backend works.
+    pub(crate) fn note_probe(&self, live: &LiveSession, now: Mono) {
+        self.probed.lock().insert(live.about.backend, now);
+    }
+
+    /// The backends that have had a probe that can pass since the last call, and when.
+    pub fn take_probed(&self) -> BTreeMap<BackendId, Mono> {
+        std::mem::take(&mut self.probed.lock())
     }
 
     pub(crate) fn note_pass(&self, live: &LiveSession, now: Mono) {

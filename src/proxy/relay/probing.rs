@@ -44,8 +44,13 @@ impl Relay {
             || self.client.has_finished()
             || self.ends_gracefully
             || self.entered.is_kicked()
-            || self.probe().is_some_and(|probe| !probe.is_passive())
         {
+            return Continue(());
+        }
+        if SessionProbe::can_ask(&self.scanner) {
+            probes.note_probe(live, context.now);
+        }
+        if self.probe().is_some_and(|probe| !probe.is_passive()) {
             return Continue(());
         }
         let (probe, command) = SessionProbe::begin(&self.scanner);

@@ -26,6 +26,8 @@ pub enum RecoveryException {
     Passive,
     /// Only checks with `failover = false` fail.
     AlertOnly,
+    /// The backend rejects a check that another one has passed, so it would neither return nor take over a pair.
+    RejectedCheck,
     /// An exception of a later release.
     #[serde(other)]
     Unknown,

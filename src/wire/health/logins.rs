@@ -1,4 +1,4 @@
-//! Users' logins at a backend, which decide whether a check with a rejected password or certificate votes.
+//! Users' logins at a backend, by which a proxy of 1.3.0 decides whether a rejected check votes.
 
 use std::collections::BTreeSet;
 

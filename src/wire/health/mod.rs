@@ -33,7 +33,7 @@ pub use logins::UserLogins;
 /// Major version; another one is refused.
 pub const MAJOR: u32 = 1;
 /// Minor version; another one is understood.
-pub const MINOR: u32 = 6;
+pub const MINOR: u32 = 7;
 /// Minor version from which on a proxy understands [`Line::Acts`].
 pub const KNOWS_ACTS: u32 = 1;
 /// Minor version from which on a proxy knows the fence command and its lines.
@@ -44,10 +44,14 @@ pub const KNOWS_CHECKS: u32 = 3;
 pub const KNOWS_NOT_ACCEPTING: u32 = 4;
 /// Minor version from which on a proxy knows [`Line::Sessions`].
 pub const KNOWS_SESSIONS: u32 = 5;
-/// Minor version from which on a proxy knows [`Line::Logins`] and [`Line::FenceDelay`].
+/// Minor version from which on a proxy knows [`Line::FenceDelay`].
 pub const KNOWS_DELAYS: u32 = 6;
+/// The only minor version that decides by [`Line::Logins`].
+pub const NEEDS_LOGINS: u32 = 6;
 /// Minor version from which on a proxy knows [`Line::HasClients`].
 pub const KNOWS_CLIENTS: u32 = 6;
+/// Minor version from which on a proxy knows [`Line::Probing`].
+pub const KNOWS_PROBING: u32 = 7;
 /// Most bytes of a line, LF included.
 pub const MAX_LINE: usize = 1024;
 /// Most bytes of an error's text; the rest is cut off.
@@ -154,6 +158,8 @@ pub enum Line {
     Alive(BackendId, bool),
     /// The protocols in which the sender has sessions at a backend.
     Sessions(BackendId, BTreeSet<String>),
+    /// Whether the sender's check fails at the login of a backend, and the sender probes its sessions there.
+    Probing(BackendId, bool),
     /// What has lately become of users' logins through the sender, at a backend that rejects its check.
     Logins(BackendId, UserLogins),
     /// Why the sender does not yet agree to the fence command for a backend that fails. `None`: it does.
@@ -237,6 +243,11 @@ impl Line {
                 address(backend.released_form(), out);
                 let names = Vec::from_iter(protocols.iter().map(String::as_str));
                 text(cut(&names.join(" ")), out);
+            }
+            Line::Probing(backend, is_probing) => {
+                out.extend_from_slice(b"PROBING");
+                address(backend.released_form(), out);
+                push(u64::from(*is_probing), out);
             }
             Line::Logins(backend, logins) => {
                 out.extend_from_slice(b"LOGINS");
@@ -329,6 +340,7 @@ impl Line {
             },
             "ALIVE" => Line::Alive(BackendId::new(fields.address()?), fields.flag()?),
             "SESSIONS" => Line::Sessions(BackendId::new(fields.address()?), fields.words()?),
+            "PROBING" => Line::Probing(BackendId::new(fields.address()?), fields.flag()?),
             "LOGINS" => Line::Logins(
                 BackendId::new(fields.address()?),
                 UserLogins::read(&mut fields)?,
@@ -365,7 +377,8 @@ impl Line {
     }
 }
 
-const WORDS: [&str; 18] = [
+const WORDS: [&str; 19] = [
+    "PROBING",
     "CLIENTS",
     "LOGINS",
     "FENCE-DELAY",

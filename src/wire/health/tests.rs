@@ -107,6 +107,8 @@ fn any_line() -> impl Strategy<Value = Line> {
                 )),
             any::<(BackendId, bool)>()
                 .prop_map(|(backend, is_alive)| Line::Alive(backend, is_alive)),
+            any::<(BackendId, bool)>()
+                .prop_map(|(backend, is_probing)| Line::Probing(backend, is_probing)),
         ],
         (
             any::<BackendId>(),
@@ -162,7 +164,7 @@ fn the_lines_of_the_page() {
     };
     let me = MemberId::new([10, 1, 0, 2].into(), 9090);
     let hello = Line::Hello { minor: MINOR, me };
-    assert_eq!(bytes(&hello), "HOMING-HEALTH\t1\t6\t10.1.0.2\t9090\n");
+    assert_eq!(bytes(&hello), "HOMING-HEALTH\t1\t7\t10.1.0.2\t9090\n");
     assert_eq!(bytes(&Line::Acts(true)), "ACTS\t1\n");
     assert_eq!(bytes(&Line::HasClients(true)), "CLIENTS\t1\n");
     let mark = MarkLine {

@@ -65,7 +65,7 @@ fn only_proxies_are_listened_to_and_only_in_their_own_name() {
         said
     };
     assert_eq!(rest(dial(stranger, own)), "", "hung up on without a word");
-    let greeting = format!("HOMING-HEALTH\t1\t6\t{own}\t{RING_PORT}\n");
+    let greeting = format!("HOMING-HEALTH\t1\t7\t{own}\t{RING_PORT}\n");
     for wrong in [
         "VERSION\tdirector\t1\t9\n".to_owned(),
         // In the name of whom it speaks to, or of somebody else.

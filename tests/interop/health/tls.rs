@@ -158,9 +158,7 @@ fn certificates_are_verified(version: Version) {
         }
     }
     wait_until("health says why it does nothing", PATIENCE, || {
-        homing
-            .log()
-            .contains("no failover unless users' logins fail there too")
+        homing.log().contains("a rejection causes no failover")
     });
     assert_eq!(homing.down(), Vec::<std::net::Ipv4Addr>::new());
 }

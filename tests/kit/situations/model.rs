@@ -1,6 +1,7 @@
 //! Three proxies and three backends in memory. Made-up clients go through the real outcome log into the real verdict.
 
 use std::net::{IpAddr, Ipv4Addr};
+use std::ops::Range;
 
 use homing_api::ring_report::NoAnswer;
 use homing_api::verdict::{
@@ -134,6 +135,23 @@ impl Moment<'_> {
             UserOutcome::Failed(Fault::BackendError),
         ] {
             self.log.record(attempt, outcome, self.now);
+        }
+    }
+
+    /// The second backend accepts these of its users, each from an address of its own. It rejects those in `closed`.
+    pub fn log_in(&self, users: Range<u8>, closed: Range<u8>) {
+        for number in users {
+            let client = IpAddr::from([203, 0, 113, 10 + number]);
+            let attempt = Attempt {
+                user: sample_hash(&[b'u', number / 16, number % 16]),
+                backend: Some(backend(1)),
+                protocol: "imap",
+            };
+            if closed.contains(&number) {
+                self.log.record_rejected_login(attempt, client, self.now);
+            } else {
+                self.log.record_login(attempt, client, self.now);
+            }
         }
     }
 
@@ -458,13 +476,19 @@ impl Model {
                 earlier_outcomes: self.logs[index].earlier_rows(Mono(self.now * Mono::SECOND)),
                 rejected_logins: self.logs[index].rejected_logins(Mono(self.now * Mono::SECOND)),
                 quiet_backends: self.logs[index].quiet_backends(Mono(self.now * Mono::SECOND)),
+                regular_users: self.logs[index].regular_users(Mono(self.now * Mono::SECOND)),
                 knows_clients: !self.logs[index].clients.is_empty(),
                 proven_services: self.logs[index].proven_services(),
                 ..state.clone()
             };
+            let passes = |backend: &BackendEvidence| backend.check == CheckResult::Passes;
+            let passes_elsewhere = evidence.backends.iter().any(passes);
             for backend in &mut evidence.backends {
-                backend.failing_users =
-                    self.logs[index].failing_users(backend.id, Mono(self.now * Mono::SECOND));
+                backend.failing_users = self.logs[index].failing_users(
+                    backend.id,
+                    passes_elsewhere,
+                    Mono(self.now * Mono::SECOND),
+                );
             }
             let faults = self.logs[index]
                 .listener_faults

@@ -3,7 +3,7 @@
 //! | the backend | may be | is fenced |
 //! |---|---|---|
 //! | refuses connections | restarting its mail server | if a probe fails that began 30 s after the first refusal |
-//! | has not passed since a shared failure | booting | five minutes after the end of that failure |
+//! | has not passed since a shared outage | booting | five minutes after the end of that outage |
 //!
 //! Each proxy judges that by its own probes, and the command waits until a quorum votes `failed` without a delay. So
 //! one proxy that starts, or was cut off from the backends, neither grants a delay nor ends one.
@@ -21,17 +21,15 @@ use homing_wire::identity::BackendId;
 /// How much later than most others a server may be up after a power cut.
 const BOOT_TIME: Duration = Duration::from_mins(5);
 
-/// A backend of a shared failure that has not passed all its checks since.
+/// A backend of a shared outage that has not passed all its checks since.
 #[derive(Debug)]
 pub(super) struct BootTime {
-    /// When the backend became part of the shared failure.
+    /// When the backend became part of the shared outage.
     began: Mono,
     /// When the failure of each check was last shared.
     last_shared: BTreeMap<Probe, Mono>,
-    /// Set once, when this proxy first votes against the backend. Another shared failure does not extend it.
+    /// Set once, when this proxy first votes against the backend. Another shared outage does not extend it.
     ends: Option<Mono>,
-    /// Since when the backend has looked full, if that began with the shared failure.
-    looks_full: Option<Mono>,
 }
 
 impl BootTime {
@@ -53,16 +51,10 @@ impl Fence {
 }
 
 impl Health {
-    /// Notes the backends of shared failures, and starts the time of those that still fail afterwards.
+    /// Notes the backends of shared outages, and starts the time of those that still fail afterwards.
     pub(in crate::health) fn grant_boot_times(&mut self, view: &View) {
         let mut times = std::mem::take(&mut self.fence.boot_times);
-        for (&id, time) in &mut times {
-            time.looks_full = self.looks_full_since(id, time);
-        }
-        if let Some(since) = self.mistaken_since(&times) {
-            times.retain(|_, time| time.began < since);
-        }
-        for probe in self.shared_failures.left_out() {
+        for probe in self.shared_failures.in_outage() {
             let is_down = view
                 .backends
                 .get(&probe.backend)
@@ -72,7 +64,6 @@ impl Health {
                 began: self.now,
                 last_shared: BTreeMap::new(),
                 ends: has_failed_before.then_some(self.now),
-                looks_full: None,
             });
             time.last_shared.insert(probe, self.now);
         }
@@ -83,31 +74,6 @@ impl Health {
             }
         }
         self.fence.boot_times = times;
-    }
-
-    /// The checks by which a backend looks full.
-    fn full_watches(&self, id: BackendId) -> impl Iterator<Item = (&Probe, &Watch)> {
-        self.watches_of(id)
-            .filter(|(probe, watch)| self.is_full(**probe, watch))
-    }
-
-    /// The next value of [`BootTime::looks_full`].
-    fn looks_full_since(&self, id: BackendId, time: &BootTime) -> Option<Mono> {
-        self.full_watches(id).find_map(|(probe, _)| {
-            let rhythm = self.policy.checks[probe.check].rhythm;
-            let is_early = self.now.since(time.began) < rhythm.detection_time();
-            time.looks_full.or(is_early.then_some(self.now))
-        })
-    }
-
-    /// Since when a backend has counted for a shared failure, although it is only full. Its first probes fail like those
-    /// of a dead one. A backend that has just returned looks full too, so a further probe must fail.
-    fn mistaken_since(&self, times: &BTreeMap<BackendId, BootTime>) -> Option<Mono> {
-        let mistaken = times.iter().filter(|&(&id, time)| {
-            let mut watches = self.full_watches(id);
-            time.looks_full.is_some() && watches.any(|(_, watch)| watch.probed > time.looks_full)
-        });
-        mistaken.map(|(_, time)| time.began).min()
     }
 
     /// An operator who lowers the floor wants the failed backends replaced now.

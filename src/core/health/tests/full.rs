@@ -272,7 +272,7 @@ fn an_operators_drain_or_weight_outlasts_the_overload() {
 /// A backend that has just returned shows life before its next probe passes, as a full one does.
 #[test]
 fn an_early_return_from_a_shared_failure_leaves_the_others_their_boot_time() {
-    for ticks in 8..12 {
+    for ticks in 14..18 {
         let mut world = super::fence::tier(3, 2);
         world.let_fence_succeed(1);
         (1..=2).for_each(|backend| world.freeze(backend));
@@ -288,7 +288,7 @@ fn an_early_return_from_a_shared_failure_leaves_the_others_their_boot_time() {
     }
 }
 
-/// The first check is slow, so only the second one shows in time that the backend is full.
+/// The first check is slow, and its last pass is no sign of life.
 #[test]
 fn any_check_shows_that_a_crash_beside_a_full_backend_is_no_shared_failure() {
     let mut policy = super::fence::fencing();
@@ -305,5 +305,75 @@ fn any_check_shows_that_a_crash_beside_a_full_backend_is_no_shared_failure() {
         let health = &world.nodes[0].health;
         assert_eq!(health.verdict(ip(1)).0, Verdict::Failed);
         assert_eq!(health.own_fence_delay(ip(1)), None, "after {start} s");
+    }
+}
+
+#[test]
+fn a_backend_that_dies_beside_a_full_one_goes_down_and_the_full_one_takes_its_users() {
+    for (backends, weight_meanwhile) in [(2, 100), (3, 0)] {
+        let mut world = World::new(3, backends, &policy());
+        world.run(4);
+        world.fill(2);
+        world.run(SOON);
+        assert_eq!(world.weight(2), 0);
+        world.fail(1);
+        world.run(2 * SOON);
+        assert_eq!(world.down(0), [1]);
+        assert_eq!(world.nodes[0].list[&ip(1)].users, 0);
+        assert_eq!(world.weight(2), weight_meanwhile);
+        let shown = if backends == 2 {
+            KEEPS_WEIGHT
+        } else {
+            NOT_ACCEPTING
+        };
+        assert_eq!(world.decision(0, 2), shown);
+        world.mend(1);
+        world.run(2 * SOON);
+        assert_eq!((world.down(0), world.weight(2)), (vec![], 0));
+    }
+}
+
+#[test]
+fn a_full_backend_that_dies_with_the_other_one_shares_its_failure() {
+    let mut world = World::new(3, 2, &policy());
+    world.run(4);
+    world.fill(2);
+    world.run(SOON);
+    (1..=2).for_each(|backend| world.fail(backend));
+    world.run(4 * SOON);
+    assert_eq!(world.down(0), [0; 0]);
+}
+
+#[test]
+fn only_a_completed_command_excuses_a_close_at_the_login_where_a_session_can_be_probed() {
+    use FailureKind::{ClosedAtLogin, NoGreeting};
+    // How the check fails, whether the last proxy's session completes a probe, and whether the backend stays.
+    for row @ (kind, completes, stays) in [
+        (ClosedAtLogin, Some(false), false),
+        (ClosedAtLogin, Some(true), true),
+        (ClosedAtLogin, None, true),
+        (NoGreeting, Some(false), true),
+    ] {
+        let mut policy = policy();
+        policy.checks.push(Plan {
+            port: 24,
+            protocol: "lmtp",
+            failover: false,
+            ..policy.checks[0].clone()
+        });
+        let mut world = World::new(3, 4, &policy);
+        world.run(4);
+        world.freeze(2);
+        for node in &mut world.nodes {
+            node.kinds.insert(ip(2), kind);
+        }
+        let last = &mut world.nodes[2];
+        match completes {
+            Some(true) => last.sessions.insert(ip(2)),
+            Some(false) => last.hung_sessions.insert(ip(2)),
+            None => false,
+        };
+        world.run(4 * SOON);
+        assert_eq!(world.down(0).is_empty(), stays, "{row:?}");
     }
 }

@@ -14,7 +14,7 @@ use super::floor::needed;
 use super::weights::{is_step, share};
 use super::*;
 use crate::ring::{Level, TierCommand};
-use homing_wire::health::{MINOR, RecoveryException, STEPS, UserLogins};
+use homing_wire::health::{MINOR, RecoveryException, STEPS};
 use homing_wire::identity::BackendId;
 use homing_wire::line::Splitter;
 
@@ -23,6 +23,7 @@ mod fence;
 mod full;
 mod ordinary_days;
 mod partly;
+mod rejections;
 mod settings;
 mod sick_proxy;
 mod standby;
@@ -81,7 +82,6 @@ struct Node {
     unrouted: BTreeSet<BackendId>,
     /// How the probes of a backend fail, where that matters.
     kinds: BTreeMap<BackendId, FailureKind>,
-    logins: BTreeMap<BackendId, UserLogins>,
     /// The backend of each [`Step::Recovered`].
     recovered: Vec<BackendId>,
     /// This many of a hundred of its probes of a backend fail.
@@ -91,6 +91,8 @@ struct Node {
     ungreeted_checks: usize,
     /// Backends that complete the commands of its sessions.
     sessions: BTreeSet<BackendId>,
+    /// Backends at which the probes of its sessions get no response.
+    hung_sessions: BTreeSet<BackendId>,
     /// The second check fails at all backends.
     no_login: bool,
     /// The proxy's version of the protocol is 1.0.
@@ -148,12 +150,12 @@ impl World {
             blind: BTreeSet::new(),
             unrouted: BTreeSet::new(),
             kinds: BTreeMap::new(),
-            logins: BTreeMap::new(),
             recovered: Vec::new(),
             partly: BTreeMap::new(),
             ungreeted: BTreeSet::new(),
             ungreeted_checks: 1,
             sessions: BTreeSet::new(),
+            hung_sessions: BTreeSet::new(),
             no_login: false,
             is_old: false,
             ignores_kills: false,
@@ -240,8 +242,6 @@ impl World {
         if let Some(result) = self.commands.result(at, now) {
             node.health.fence_ended(result, now);
         }
-        node.health
-            .observe_logins(|id| node.logins.get(&id).cloned().unwrap_or_default(), now);
         let steps = node.health.look(view, &mut next, now, wall);
         for probe in node.health.due(100, &mut next, now) {
             let part = node.partly.get(&probe.backend).copied().unwrap_or(0);
@@ -257,18 +257,23 @@ impl World {
                 true => Err(Failure {
                     why,
                     has_connected: !node.unrouted.contains(&probe.backend),
-                    kind: if lacks_greeting {
-                        FailureKind::NoGreeting
-                    } else {
-                        node.kinds.get(&probe.backend).copied().unwrap_or_default()
+                    kind: match node.kinds.get(&probe.backend) {
+                        Some(kind) => *kind,
+                        None if lacks_greeting => FailureKind::NoGreeting,
+                        None => FailureKind::Other,
                     },
                 }),
                 false => Ok(()),
             };
             node.health.probed(probe, result, now, wall);
         }
-        for id in &node.health.backends_in_doubt(now) & &node.sessions {
-            node.health.session_passed(id, "imap", now);
+        for id in node.health.backends_in_doubt(now) {
+            if node.sessions.contains(&id) || node.hung_sessions.contains(&id) {
+                node.health.session_probed(id, now);
+            }
+            if node.sessions.contains(&id) {
+                node.health.session_passed(id, "imap", now);
+            }
         }
         for step in steps {
             match step {

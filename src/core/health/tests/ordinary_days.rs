@@ -7,7 +7,7 @@ use crate::pairs::PairRole;
 const BOOTING: &str = "not fenced: it may be booting after a shared failure";
 
 impl World {
-    fn fail_by(&mut self, backend: u8, kind: FailureKind) {
+    pub(super) fn fail_by(&mut self, backend: u8, kind: FailureKind) {
         self.fail(backend);
         self.let_fence_succeed(backend);
         for node in &mut self.nodes {
@@ -15,25 +15,14 @@ impl World {
         }
     }
 
-    fn set_logins(&mut self, at: usize, has_success: bool, failing: &[u32]) {
-        let failing = failing.iter().copied().collect();
-        self.nodes[at].logins.insert(
-            ip(1),
-            UserLogins {
-                has_success,
-                failing,
-            },
-        );
-    }
-
     #[track_caller]
-    fn assert_untouched_for(&mut self, seconds: u64) {
+    pub(super) fn assert_untouched_for(&mut self, seconds: u64) {
         self.run(seconds);
         assert_eq!((self.runners().len(), self.request_count()), (0, 0));
     }
 
     #[track_caller]
-    fn assert_down_after(&mut self, seconds: u64) {
+    pub(super) fn assert_down_after(&mut self, seconds: u64) {
         self.run(seconds);
         assert_eq!(self.down(0), [1]);
     }
@@ -214,46 +203,40 @@ fn a_drained_backend_is_fenced_only_with_users_or_in_a_pair() {
 }
 
 #[test]
-fn a_rejected_check_votes_only_when_users_fail_and_none_succeeds() {
-    let mut world = tier(3, 4);
-    world.fail_by(1, FailureKind::Rejected);
-    world.assert_untouched_for(30);
-    let row = &world.nodes[0].health.rows(world.now)[0];
-    assert!(
-        row.state == State::Down && row.is_rejected && row.exception.is_none(),
-        "{row:?}"
-    );
-
-    (0..3).for_each(|at| world.set_logins(at, false, &[7, 8]));
-    world.assert_untouched_for(30);
-    world.set_logins(1, false, &[9]);
-    world.set_logins(2, true, &[]);
-    world.assert_untouched_for(30);
-    world.set_logins(2, false, &[]);
-    world.assert_down_after(2 * SOON);
-
-    // A backend that is down gets no logins.
-    (0..3).for_each(|at| world.set_logins(at, false, &[]));
-    world.assert_down_after(60);
-    world.mend(1);
-    world.run(SOON);
-    world.all_say(1, "in service");
+fn a_missed_probe_elsewhere_grants_no_boot_time_and_a_check_that_is_down_does() {
+    for (missed, is_outage) in [(1, false), (2, false), (3, true)] {
+        let mut world = tier(1, 2);
+        (1..=2).for_each(|backend| world.fail_by(backend, FailureKind::NoGreeting));
+        let probe = Probe {
+            backend: ip(2),
+            check: 0,
+        };
+        let failures = |world: &World| {
+            let watch = &world.nodes[0].health.watches[&probe];
+            watch.against + 3 * u32::from(watch.state == State::Down)
+        };
+        for _ in 0..20 {
+            if failures(&world) < missed {
+                world.run_ticks(1);
+            }
+        }
+        world.mend(2);
+        if is_outage {
+            world.assert_untouched_for(280);
+        }
+        world.assert_down_after(SOON + 25 * u64::from(is_outage));
+    }
 }
 
 #[test]
-fn with_an_expired_account_a_backend_fails_over_and_returns_as_usual() {
-    let mut world = tier(3, 4);
-    (1..=4).for_each(|backend| world.fail_by(backend, FailureKind::Rejected));
-    world.assert_untouched_for(30);
-    world.fail_by(1, FailureKind::NoGreeting);
-    world.run(1);
-    world.fail_by(1, FailureKind::Rejected);
-    world.assert_untouched_for(SOON);
-    world.fail_by(1, FailureKind::NoGreeting);
-    world.assert_down_after(SOON);
-    world.fail_by(1, FailureKind::Rejected);
-    world.run(SOON);
-    world.all_say(1, "in service");
+fn after_a_start_one_failed_probe_elsewhere_grants_the_boot_time() {
+    let mut world = tier(1, 2);
+    (1..=2).for_each(|backend| world.fail_by(backend, FailureKind::NoGreeting));
+    world.power_cut();
+    world.run_ticks(6);
+    world.mend(2);
+    world.assert_untouched_for(280);
+    world.assert_down_after(40);
 }
 
 #[test]

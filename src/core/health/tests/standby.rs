@@ -3,7 +3,7 @@
 use super::*;
 
 /// The last backend is the standby.
-fn world(proxies: usize, backends: u8, has_failed_over: bool) -> World {
+pub(super) fn world(proxies: usize, backends: u8, has_failed_over: bool) -> World {
     let mut world = World::new(proxies, backends, &policy());
     for (address, backend) in world.nodes.iter_mut().flat_map(|it| &mut it.list) {
         backend.role = Some(PairRole::of(*address == ip(backends), has_failed_over));

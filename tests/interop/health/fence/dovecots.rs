@@ -177,6 +177,8 @@ fn no_user_of_a_frozen_backend_reaches_the_successor_before_the_power_is_off() {
     tier.backends[VICTIM].kill();
     fs::write(work.join("power"), "off").unwrap();
     wait_at_successor(&tier, &resident.name);
+    assert_eq!(ipmi().matches("power on").count(), 1);
+    wait_reason(&tier, "down by health, and fenced: ");
 }
 
 #[test]
@@ -222,7 +224,7 @@ fn users_fail_temporarily_and_do_not_expire_until_an_operator_overrules() {
 }
 
 #[test]
-fn a_backend_that_rejects_the_check_is_fenced_only_when_it_rejects_users_too() {
+fn a_backend_that_rejects_the_check_and_its_users_pages_and_is_not_fenced() {
     let builder = fenced([Version::V23, Version::V24]);
     let password = builder.site().path().join("password");
     fs::write(&password, format!("{}\n", builder.site().password)).unwrap();
@@ -242,10 +244,9 @@ fn a_backend_that_rejects_the_check_is_fenced_only_when_it_rejects_users_too() {
 
     change_password(&tier.site, &mut tier.backends[VICTIM]);
     for proxy in &tier.proxies {
-        proxy.wait_said("no failover unless users' logins fail there too");
+        proxy.wait_said("a rejection causes no failover");
     }
-    wait_reason(&tier, "in service");
-    assert!(commands.runs().is_empty());
+    tier.wait_status("will neither return to service");
 
     // No proxy sees more than one of them.
     for (proxy, user) in users.into_iter().enumerate() {
@@ -255,11 +256,11 @@ fn a_backend_that_rejects_the_check_is_fenced_only_when_it_rejects_users_too() {
                 .starts_with("a NO")
         );
     }
-    commands.wait_run(1);
-    commands.answer("[ \"$HOMING_RELAPSE\" = 0 ]\n");
-    wait_reason(
-        &tier,
-        "down by health, and fenced: login: it rejects the login",
-    );
-    log_in(&tier, 0, "ann");
+    wait_until("the status pages", PATIENCE, || {
+        tier.run(0, &["status", "--check"]).0 == 2
+    });
+    // 1.3.0 ran the command after three more probes.
+    sleep(Duration::from_secs(18));
+    wait_reason(&tier, "in service");
+    assert!(commands.runs().is_empty());
 }
