@@ -63,6 +63,14 @@ pub enum Bug {
     RestartFenced,
     /// A check votes whose own account is rejected.
     RejectionVotes,
+    /// A check counts as passed although its backend alone rejects it.
+    RejectionPasses,
+    /// One missed probe counts like a check that is down.
+    MissedProbeIsOutage,
+    /// A greeting at another port excuses a close at the login, although sessions hang.
+    GreetingExcusesClose,
+    /// A full backend does not count for the floor.
+    FullUncounted,
     /// A shared failure also discards the probes that pass.
     PassesDiscarded,
     /// No user is moved while the vote on any backend is tied.

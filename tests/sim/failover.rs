@@ -9,7 +9,7 @@ use homing_wire::identity::BackendId;
 use homing_wire::time::nanos;
 
 use crate::bugs::Bug;
-use crate::farm::Defect;
+use crate::farm::{Defect, LOGIN_CHECK};
 use crate::faults::Cure;
 use crate::health_operator::{Command, Intentions};
 use crate::health_threads::HealthThreads;
@@ -63,19 +63,30 @@ pub struct Site<'a> {
 }
 
 impl Site<'_> {
-    fn run(&mut self) {
-        self.pass(30 * SECOND);
-        for backend in self.world.nodes[0]
-            .process
-            .as_ref()
-            .unwrap()
-            .ring
-            .backends()
-            .iter()
-        {
-            self.intentions.weights.insert(backend.id, backend.weight);
-            self.services.push((backend.id, Service::Works));
+    /// Starts the health checks, and gives them half a minute.
+    pub fn start(world: &mut World, policy: Policy) -> Site<'_> {
+        if world.options.has_standby {
+            world.disturbed = NEVER_CALM;
         }
+        let mut site = Site {
+            world,
+            threads: HealthThreads::new(policy),
+            intentions: Intentions::default(),
+            services: Vec::new(),
+            changed: 0,
+            stopped: BTreeSet::new(),
+            is_disturbed: false,
+        };
+        site.pass(30 * SECOND);
+        let process = site.world.nodes[0].process.as_ref().unwrap();
+        for backend in process.ring.backends().iter() {
+            site.intentions.weights.insert(backend.id, backend.weight);
+            site.services.push((backend.id, Service::Works));
+        }
+        site
+    }
+
+    fn run(&mut self) {
         for _ in 0..BURSTS {
             self.start_stopped_proxies();
             for _ in 0..self.world.rng.between(1, 4) {
@@ -352,7 +363,12 @@ impl Site<'_> {
 fn policy(rng: &mut Rng) -> Policy {
     let (interval, timeout) = rng.pick(&[(2, 2), (2, 2), (2, 3), (10, 5)]);
     let check = |&(protocol, port): &(&'static str, u16)| Plan {
-        name: protocol.to_owned(),
+        name: if protocol == "imap" {
+            LOGIN_CHECK
+        } else {
+            protocol
+        }
+        .to_owned(),
         rhythm: Rhythm {
             interval: interval * SECOND,
             timeout: timeout * SECOND,
@@ -436,21 +452,7 @@ pub fn run_site(
     say!(world, "{policy:?}, witness {witness:?}");
     world.farm.witness = witness;
     prepare(&mut world);
-    if world.options.has_standby {
-        world.disturbed = NEVER_CALM;
-    }
-    let outcome = finish(seed, world, |world| {
-        let mut site = Site {
-            world,
-            threads: HealthThreads::new(policy),
-            intentions: Intentions::default(),
-            services: Vec::new(),
-            changed: 0,
-            stopped: BTreeSet::new(),
-            is_disturbed: false,
-        };
-        site.run();
-    });
+    let outcome = finish(seed, world, |world| Site::start(world, policy).run());
     Outcome {
         variable: ONE_SEED,
         ..outcome

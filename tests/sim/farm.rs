@@ -2,12 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_wire::health::UserLogins;
+use homing_core::health::Plan;
 use homing_wire::identity::BackendId;
 
 use crate::ordinary_days::OrdinaryEvent;
 use crate::sickness::Sickness;
 use crate::world::World;
+
+/// The name of the check that logs in and opens INBOX.
+pub const LOGIN_CHECK: &str = "login";
 
 /// What is wrong with a backend itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,8 +23,15 @@ pub enum Defect {
     ServiceStopped(&'static str),
     /// IMAP greets no new client. With sessions the backend is full, and without any its login service is dead.
     NoGreeting,
-    /// The passdb rejects all users, and the account of the IMAP check.
-    PassdbEmpty,
+    /// IMAP greets, and has no process for a new session.
+    SessionLimit,
+}
+
+/// What is wrong with a backend's mount. Logins succeed all the same, and no command of a session does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mount {
+    Lost,
+    Hung,
 }
 
 /// What becomes of a new connection.
@@ -35,6 +45,10 @@ pub enum Response {
     Unreachable,
     /// The backend greets, and rejects the password.
     Rejection,
+    /// The backend greets, and closes the connection at the login.
+    Closed,
+    /// The backend accepts the login, and does not open INBOX.
+    NoInbox(Mount),
 }
 
 /// By default every backend works for every proxy.
@@ -49,10 +63,15 @@ pub struct Farm {
     pub fenced: BTreeSet<BackendId>,
     /// The proxies that have had a reason to vote against a backend since the tier was last at rest.
     pub accusers: BTreeMap<BackendId, BTreeSet<usize>>,
-    /// The backends that reject the account of the IMAP check, and no user.
+    pub mounts: BTreeMap<BackendId, Mount>,
+    /// The backends that reject all users, and the account of the check.
+    pub empty_passdbs: BTreeSet<BackendId>,
+    /// The backends that reject the account of the check, and no user.
     pub expired_accounts: BTreeSet<BackendId>,
     /// Why no fence command may run now.
     pub harmless_event: Option<OrdinaryEvent>,
+    /// The backend that may be fenced all the same, since it has really failed.
+    pub broken: Option<BackendId>,
     /// The backend that an operator has drained, and that has no session left.
     pub drained: Option<BackendId>,
     /// The backends that have not worked since they have failed together with another.
@@ -81,27 +100,44 @@ impl Farm {
             Some(Defect::ServiceStopped(stopped)) if *stopped == protocol => Response::Refused,
             Some(Defect::Frozen) => Response::Silence,
             Some(Defect::NoGreeting) if protocol == "imap" => Response::Silence,
-            Some(Defect::PassdbEmpty) if protocol == "imap" => Response::Rejection,
             _ => Response::Greeting,
         }
     }
 
-    /// All simulated sessions are IMAP.
-    pub fn accepts_login(&self, n: usize, backend: BackendId) -> bool {
-        self.response(n, backend, "imap") == Response::Greeting
+    /// What becomes of a user's login. All simulated sessions are IMAP.
+    pub fn login(&self, n: usize, backend: BackendId) -> Response {
+        match self.response(n, backend, "imap") {
+            Response::Greeting if self.empty_passdbs.contains(&backend) => Response::Rejection,
+            Response::Greeting if self.defects.get(&backend) == Some(&Defect::SessionLimit) => {
+                Response::Closed
+            }
+            response => response,
+        }
     }
 
-    /// What a proxy sees of logins. At a sound backend that is the worst case: nobody comes but one user with a typo.
-    pub fn user_logins(&self, n: usize, backend: BackendId) -> UserLogins {
-        let failing = match self.response(n, backend, "imap") {
-            _ if self.witness == Some(n) => 0,
-            Response::Greeting => 1,
-            _ => 3,
-        };
-        UserLogins {
-            has_success: false,
-            failing: (0..failing).collect(),
+    pub fn accepts_login(&self, n: usize, backend: BackendId) -> bool {
+        self.login(n, backend) == Response::Greeting
+    }
+
+    /// What becomes of a probe. `Greeting`: it passes.
+    pub fn probe(&self, n: usize, backend: BackendId, check: &Plan) -> Response {
+        if check.name != LOGIN_CHECK {
+            return self.response(n, backend, check.protocol);
         }
+        match (self.login(n, backend), self.mounts.get(&backend)) {
+            (Response::Greeting | Response::Closed, _)
+                if self.expired_accounts.contains(&backend) =>
+            {
+                Response::Rejection
+            }
+            (Response::Greeting, Some(mount)) => Response::NoInbox(*mount),
+            (response, _) => response,
+        }
+    }
+
+    /// Whether the sessions at a backend get responses to their commands.
+    pub fn completes_commands(&self, backend: BackendId) -> bool {
+        self.defects.get(&backend) != Some(&Defect::Frozen) && !self.mounts.contains_key(&backend)
     }
 
     pub fn repair(&mut self, backend: BackendId) {

@@ -14,7 +14,7 @@ use homing_wire::health::{Line, MINOR, MarkLine};
 use homing_wire::identity::BackendId;
 
 use crate::bugs::Bug;
-use crate::farm::{Defect, Response};
+use crate::farm::{Mount, Response};
 use crate::options::SECOND;
 use crate::sickness::Sickness;
 use crate::trace::say;
@@ -222,7 +222,14 @@ impl HealthThread {
     fn take_results(&mut self, world: &mut World) {
         let now = world.nodes[self.at.node].clocks(world.now);
         for (_, probe, result) in self.probes.extract_if(.., |(end, ..)| *end <= world.now) {
-            self.health.probed(probe, result, now.mono, now.wall);
+            let repeats = match world.bug {
+                Some(Bug::MissedProbeIsOutage) if result.is_err() => 3,
+                _ => 1,
+            };
+            for _ in 0..repeats {
+                self.health
+                    .probed(probe, result.clone(), now.mono, now.wall);
+            }
         }
         if let Some((backend, _)) = self.fence_command.take_if(|(_, end)| *end <= world.now) {
             let result = if world.farm.unfenceable.contains(&backend) {
@@ -244,8 +251,6 @@ impl HealthThread {
         let n = self.at.node;
         let now = world.nodes[n].clocks(world.now);
         let view = view(world, n);
-        self.health
-            .observe_logins(|backend| world.farm.user_logins(n, backend), now.mono);
         for step in self
             .health
             .look(view, || world.more.next(), now.mono, now.wall)
@@ -258,7 +263,9 @@ impl HealthThread {
                 Step::Ask(request) => self.ask(&request, world),
                 Step::Withdraw(backend) => self.ask(&Request::Withdraw(backend), world),
                 Step::RunFence { backend, until, .. } => {
-                    if let Some(event) = world.farm.harmless_event {
+                    if let Some(event) = world.farm.harmless_event
+                        && world.farm.broken != Some(backend)
+                    {
                         world.fail(
                             "R2 needless fence",
                             format!("[{n}] fences {backend} for {event:?}"),
@@ -331,14 +338,9 @@ impl HealthThread {
         let mono = world.nodes[n].clocks(world.now).mono;
         for probe in self.health.due(usize::MAX, || world.more.next(), mono) {
             let plan = &self.health.policy().checks[probe.check];
-            let has_expired =
-                plan.protocol == "imap" && world.farm.expired_accounts.contains(&probe.backend);
-            let response = match world.farm.response(n, probe.backend, plan.protocol) {
-                Response::Greeting if has_expired => Response::Rejection,
-                response => response,
-            };
+            let response = world.farm.probe(n, probe.backend, plan);
             let lacks_greeting = matches!(response, Response::Silence | Response::Unreachable);
-            let time = if lacks_greeting {
+            let time = if lacks_greeting || response == Response::NoInbox(Mount::Hung) {
                 plan.rhythm.timeout
             } else {
                 world.latency()
@@ -359,6 +361,7 @@ impl HealthThread {
                     continue;
                 }
                 Response::Greeting => Ok(()),
+                Response::Rejection if world.bug == Some(Bug::RejectionPasses) => Ok(()),
                 _ => Err(Failure {
                     why: format!("{response:?}"),
                     has_connected: !matches!(response, Response::Refused | Response::Unreachable),
@@ -370,6 +373,11 @@ impl HealthThread {
                         Response::Rejection if world.bug != Some(Bug::RejectionVotes) => {
                             FailureKind::Rejected
                         }
+                        Response::Closed if world.bug == Some(Bug::GreetingExcusesClose) => {
+                            FailureKind::NoGreeting
+                        }
+                        Response::Closed => FailureKind::ClosedAtLogin,
+                        Response::NoInbox(_) => FailureKind::AfterLogin,
                         _ => FailureKind::Other,
                     },
                 }),
@@ -388,6 +396,7 @@ impl HealthThread {
             else {
                 continue;
             };
+            self.health.session_probed(backend, mono);
             if let Some(lost) = world.farm.cut.get_mut(&(n, backend)) {
                 world.sessions.remove(&session);
                 *lost += 1;
@@ -397,7 +406,7 @@ impl HealthThread {
                         format!("[{n}] probes end a third session at {backend}"),
                     );
                 }
-            } else if world.farm.defects.get(&backend) == Some(&Defect::Frozen) {
+            } else if !world.farm.completes_commands(backend) {
                 self.budget.refund(backend, session);
             } else {
                 self.budget.reset(backend);
@@ -417,18 +426,20 @@ fn check_accused(backend: BackendId, world: &mut World) {
     }
 }
 
+/// The users whom a proxy's table has at the backend in this slot.
+pub fn users_at(world: &World, n: usize, slot: usize) -> u64 {
+    let table = &world.nodes[n].process.as_ref().unwrap().table;
+    // Only these few shards have entries.
+    let numbers = BTreeSet::from_iter(world.users.iter().map(|user| shard_of(UserHash(user.hash))));
+    let shards = numbers.iter().map(|&number| &table.shards[number]);
+    let counts = shards.filter_map(|shard| shard.users_per_backend().get(slot));
+    counts.copied().map(u64::from).sum()
+}
+
 /// What health is shown of the ring, of the published snapshot, of the user table and of the sessions.
 fn view(world: &World, n: usize) -> View {
     let process = world.nodes[n].process.as_ref().unwrap();
     let ring = process.ring.view();
-    let users_at = |slot: usize| {
-        // Only these few shards have entries.
-        let numbers =
-            BTreeSet::from_iter(world.users.iter().map(|user| shard_of(UserHash(user.hash))));
-        let shards = numbers.iter().map(|&number| &process.table.shards[number]);
-        let counts = shards.filter_map(|shard| shard.users_per_backend().get(slot));
-        counts.copied().map(u64::from).sum()
-    };
     let slots = process.table.snapshot.backends.iter().enumerate();
     let backends = slots.filter_map(|(slot, listed)| {
         let listed = listed.as_ref()?;
@@ -439,10 +450,11 @@ fn view(world: &World, n: usize) -> View {
             tag: process.ring.backends().tag_name(shown.tag).to_vec(),
             weight: shown.weight,
             down: shown.down,
-            is_drained: ring.drained.contains(&listed.id),
+            is_drained: ring.drained.contains(&listed.id)
+                || shown.weight == 0 && world.bug == Some(Bug::FullUncounted),
             changed: shown.last_updown_change,
             users: if shown.down || ring.drained.contains(&listed.id) {
-                users_at(slot)
+                users_at(world, n, slot)
             } else {
                 0
             },

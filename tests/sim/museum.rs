@@ -153,7 +153,16 @@ fn assert_breaks(
     bug: Bug,
     first: u64,
 ) {
-    let found = (first..).take(SEEDS).find(|&seed| {
+    assert_breaks_in(first.., run, invariant, bug);
+}
+
+fn assert_breaks_in(
+    seeds: impl Iterator<Item = u64>,
+    run: fn(u64, Option<Bug>, bool) -> Outcome,
+    invariant: &str,
+    bug: Bug,
+) {
+    let found = seeds.take(SEEDS).find(|&seed| {
         let violation = |bug| run(seed, bug, false).violation;
         violation(Some(bug)).is_some_and(|found| found.name.starts_with(invariant))
             && violation(None).is_none()
@@ -210,6 +219,29 @@ fn health_passes_discarded() {
 #[test]
 fn health_tie_blocks_flush() {
     assert_health_breaks("R1", Bug::TieBlocksFlush, 222);
+}
+
+/// A test for each bug that `overlaps` must find, with the invariant and the seed that is tried first. The
+/// further seeds have the same combination of outage and event.
+macro_rules! found_in_overlaps {
+    ($($name:ident: $bug:ident $invariant:literal $first:literal,)*) => {
+        $(
+            #[test]
+            fn $name() {
+                let seeds = ($first..).step_by(crate::overlaps::COMBINATIONS);
+                assert_breaks_in(seeds, crate::overlaps::run, $invariant, Bug::$bug);
+            }
+        )*
+    };
+}
+
+found_in_overlaps! {
+    overlap_missed_probe_is_outage: MissedProbeIsOutage "R1 failover" 3048,
+    overlap_rejecting_backend_returns: RejectionPasses "R2 rejecting backend" 0,
+    overlap_rejecting_standby_takes_over: RejectionPasses "R2 needless failover" 447,
+    overlap_emptied_passdb_is_fenced: RejectionVotes "R2 needless fence" 2600,
+    overlap_greeting_excuses_close: GreetingExcusesClose "R1 failover" 84,
+    overlap_full_backend_uncounted: FullUncounted "R1 failover" 1412,
 }
 
 #[test]

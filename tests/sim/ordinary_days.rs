@@ -12,10 +12,10 @@ use crate::farm::Defect;
 use crate::options::SECOND;
 use crate::trace::say;
 
-/// The events. A full backend is among those of the earlier stages.
+/// The events. Those after `Reboot` are among the earlier stages of these seeds, or only in `overlaps`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OrdinaryEvent {
-    /// The check's account expires at one backend. Later its passdb may really fail.
+    /// The check's account expires at one backend. Later its passdb may really fail, which moves nobody either.
     ExpiredAccount,
     /// A backup stalls a backend for less than the check bears.
     Stall,
@@ -25,6 +25,14 @@ pub enum OrdinaryEvent {
     PowerCut,
     /// A backend is drained, and reboots.
     Reboot,
+    /// The check's account expires at all backends.
+    AccountExpiredEverywhere,
+    /// A backend reaches the limit of its login processes.
+    LoginLimit,
+    /// A backend reaches the limit of its mail processes.
+    SessionLimit,
+    /// All proxies restart.
+    ProxiesRestart,
 }
 
 impl Site<'_> {
@@ -63,6 +71,7 @@ impl Site<'_> {
             }
             OrdinaryEvent::PowerCut => self.cut_power(&serving),
             OrdinaryEvent::Reboot => self.drain_and_reboot(backend),
+            other => unreachable!("{other:?} is not drawn"),
         }
         self.note_change();
         self.expect_recovery();
@@ -84,9 +93,8 @@ impl Site<'_> {
         self.world.farm.expired_accounts.insert(backend);
         self.pass(2 * self.detection_time());
         if self.world.rng.percent(50) {
-            say!(self.world, "{backend}: PassdbEmpty");
-            self.world.farm.harmless_event = None;
-            self.world.farm.defects.insert(backend, Defect::PassdbEmpty);
+            say!(self.world, "{backend} loses its passdb");
+            self.world.farm.empty_passdbs.insert(backend);
         }
     }
 
@@ -100,7 +108,8 @@ impl Site<'_> {
         }
     }
 
-    fn drain_and_reboot(&mut self, backend: BackendId) {
+    /// Drains a backend, and gives its sessions half a minute to end.
+    pub fn drain(&mut self, backend: BackendId) {
         let drain = TierCommand::Drain(backend, NonZeroU32::new(10).unwrap().into());
         self.world.ask(0, &Request::Command(drain));
         self.intentions.weights.insert(backend, 0);
@@ -111,6 +120,10 @@ impl Site<'_> {
             .values()
             .all(|session| session.backend != backend);
         self.world.farm.drained = is_empty.then_some(backend);
+    }
+
+    fn drain_and_reboot(&mut self, backend: BackendId) {
+        self.drain(backend);
         self.stop(backend, Defect::Frozen);
         self.note_change();
         self.expect_recovery();

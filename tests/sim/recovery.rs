@@ -41,10 +41,13 @@ enum Exception {
     StaleStandby,
 }
 
-/// Whether a backend passes all checks of a proxy that vote.
+/// Whether no check of a proxy has a reason to vote against a backend.
 pub fn passes(world: &World, policy: &Policy, n: usize, backend: BackendId) -> bool {
     let mut voting = policy.checks.iter().filter(|check| check.failover);
-    voting.all(|check| world.farm.response(n, backend, check.protocol) == Response::Greeting)
+    voting.all(|check| {
+        let response = world.farm.probe(n, backend, check);
+        matches!(response, Response::Greeting | Response::Rejection)
+    })
 }
 
 pub fn service(world: &World, policy: &Policy, backend: BackendId) -> Service {
@@ -175,7 +178,7 @@ impl<'a> Judge<'a> {
     fn exceptions(&self, backend: &Listed) -> Vec<Exception> {
         let service = backend.service;
         let serves = PairRole::serves(backend.role);
-        let is_at_floor = serves && self.is_at_floor(backend.tag);
+        let is_at_floor = serves && self.is_at_floor(backend.tag, service);
         let all = [
             (Exception::Operator, backend.is_held),
             (Exception::OnlyReports, !self.policy.act),
@@ -183,7 +186,11 @@ impl<'a> Judge<'a> {
             (
                 Exception::Full,
                 service == Service::Full
-                    && (backend.weight == 0 || !serves || is_at_floor || !self.policy.act),
+                    && if backend.weight == 0 {
+                        backend.wanted_weight == 0 || self.has_open_backend(backend.tag)
+                    } else {
+                        !serves || is_at_floor || !self.policy.act
+                    },
             ),
             (
                 Exception::Floor,
@@ -209,8 +216,12 @@ impl<'a> Judge<'a> {
             .filter(move |backend| backend.tag == tag && PairRole::serves(backend.role))
     }
 
-    /// Whether too few backends would be left without all that fail or are full.
-    fn is_at_floor(&self, tag: u16) -> bool {
+    fn has_open_backend(&self, tag: u16) -> bool {
+        self.side(tag).any(Listed::takes_users)
+    }
+
+    /// Whether too few backends would be left without all that fail. Beside one that is `Full`, full ones are lost too.
+    fn is_at_floor(&self, tag: u16, judged: Service) -> bool {
         let counted = self.side(tag).filter(|backend| {
             if backend.is_held {
                 backend.takes_users()
@@ -222,6 +233,7 @@ impl<'a> Judge<'a> {
         let left = counted.filter(|backend| match backend.service {
             Service::Works => true,
             Service::Tied => backend.takes_users(),
+            Service::Full if judged == Service::Fails => !backend.is_down,
             Service::Fails | Service::Full => backend.is_held,
         });
         left.count() < needed.max(1)

@@ -166,7 +166,14 @@ fn every_dependency_is_used_by_its_crate() {
         .chain(&["benches"])
         .flat_map(|it| files(it, "rs"))
     {
-        let mut above = path.ancestors().map(|it| it.join("Cargo.toml"));
+        // The simulator is a test of the core.
+        let is_simulator = path.starts_with(root.join("tests/sim"));
+        let place = if is_simulator {
+            root.join("src/core")
+        } else {
+            path.clone()
+        };
+        let mut above = place.ancestors().map(|it| it.join("Cargo.toml"));
         let manifest = above.find(|it| manifests.contains(it)).unwrap();
         *code.entry(manifest).or_default() += &fs::read_to_string(&path).unwrap();
     }
