@@ -15,7 +15,7 @@ from pathlib import Path
 import crowd
 from hosts import MAIL_MOUNT, NAMESPACES, PATH, PATIENCE, Backend, expect, wait_for
 from judge import Event, Page, Whose
-from production import CONFIG, PASSDB, QUIET, TRUST_AS_LOGINS_DO, Site, block
+from production import CONFIG, PASSDB, QUIET, SYSTEM_PASSDB, TRUST_AS_LOGINS_DO, Site, block
 
 NOBODY, BACKEND, EVERYBODY = Whose
 # Seconds in which the fence command would follow a majority's vote. It takes about two.
@@ -235,6 +235,43 @@ def return_one_by_one(site: Site, last: Backend) -> None:
     time.sleep(TIME_TO_ACT)
     outlast_check(site, last, "imap-143")
     last.boot()
+
+
+@event(logins_fail=EVERYBODY, page=Page.MUST)
+def cached_passdb(site: Site, _backend: Backend) -> None:
+    """The passdb is emptied behind Dovecot's auth cache, whose entries expire one by one. Mail still arrives."""
+    files = (PASSDB, SYSTEM_PASSDB)
+    originals = {(host, name): host.path(name).read_text() for host in site.backends for name in files}
+    password = site.admin.run("openssl passwd -6 secret").strip()
+    accounts = "".join(f"{user.name}:{password}:8:8::/nonexistent:/bin/false\n" for user in site.users)
+
+    def all_page() -> bool:
+        return all(proxy.status().returncode == 2 for proxy in site.proxies)
+
+    try:
+        for backend in site.backends:
+            backend.write(SYSTEM_PASSDB, originals[backend, SYSTEM_PASSDB] + accounts)
+            backend.write(PASSDB, originals[backend, PASSDB].replace("{PLAIN}secret", "{PLAIN}moved"))
+        # Dovecot looks at a passwd-file once a second.
+        site.wait_until_served(time.monotonic() + 2)
+        for backend in site.backends:
+            backend.write(SYSTEM_PASSDB, originals[backend, SYSTEM_PASSDB])
+        site.wait_until_served()
+        last_cached = [min(site.residents(backend)) for backend in site.backends]
+        for backend in site.backends:
+            backend.run(f"doveadm auth cache flush {' '.join(site.residents(backend) - {*last_cached})}")
+        # Each proxy rejects each phone, and so takes its account for a closed one.
+        time.sleep(45)
+        served = {user.name for user in site.users if user.is_served_since(time.monotonic() - 20)}
+        expect(served == {*last_cached}, f"the cache should serve {last_cached}, and serves {served}")
+        for backend in site.backends:
+            backend.run("doveadm auth cache flush")
+        wait_for("a page at all proxies", all_page)
+        time.sleep(FAILURE_COUNTS)
+        expect(all_page(), "nobody can log in, and the page has ended")
+    finally:
+        for (host, name), text in originals.items():
+            host.write(name, text)
 
 
 def expect_failover(site: Site, backend: Backend) -> None:

@@ -21,6 +21,10 @@ from page_blocks import block
 
 CONFIG = "/etc/homing/homing.toml"
 PASSDB = "/etc/dovecot/users"
+# Dovecot caches no passwd-file. So a second passdb reads the system's accounts, which have no mail user at first.
+SYSTEM_PASSDB = "/etc/passwd"
+CACHED_PASSDBS = ("passdb {\n  driver = passwd\n}\n", "passdb passwd {\n}\n")
+AUTH_CACHE = "auth_cache_size = 1M\nauth_cache_negative_ttl = 0\n"
 # The storage check has a CA file of its own, which a renewal can forget.
 CHECK_CA = "/etc/homing/check-ca.pem"
 TRUST_AS_LOGINS_DO = f"install -m 644 /etc/homing/backend.pem {CHECK_CA}"
@@ -73,6 +77,9 @@ class Site:
         names = [user.name for user in self.users] + crowd.NAMES
         accounts = "".join(f"{name}:{{PLAIN}}secret:8:8::{MAIL_MOUNT}/{name}\n" for name in names)
         backend.write(PASSDB, backend.path(PASSDB).read_text() + accounts)
+        dovecot = "/etc/dovecot/dovecot.conf"
+        cached = CACHED_PASSDBS[self.backends.index(backend)]
+        backend.write(dovecot, backend.path(dovecot).read_text() + AUTH_CACHE + cached)
         drop_in = block("docs/guides/nfs.md", "ini", "RequiresMountsFor").replace("/srv/nfs4", MAIL_MOUNT)
         backend.write(drop_in.split()[1], drop_in)
         backend.write("/etc/fstab", f"/srv/export {MAIL_MOUNT} none bind 0 0\n")
