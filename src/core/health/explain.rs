@@ -56,7 +56,7 @@ impl Health {
         let obstacle = self.tier_obstacle();
         let counts_alone = obstacle.is_some() && vote == Verdict::Unknown;
         if vote == Verdict::NotAccepting
-            || counts_alone && self.verdict(id).0 == Verdict::NotAccepting
+            || counts_alone && self.condition(id).vote() == Verdict::NotAccepting
         {
             return Decision::NotAccepting {
                 gets_new_users: backend.weight > 0,
@@ -124,7 +124,7 @@ impl Health {
             Decision::ReturnBlocked(_) if backend.is_dormant => return None,
             Decision::Down | Decision::Fenced(_)
                 if self.lacking_quorum(self.now).is_some()
-                    && self.verdict(id).0 == Verdict::Good =>
+                    && self.condition(id).vote() == Verdict::Good =>
             {
                 RecoveryException::NoQuorum
             }

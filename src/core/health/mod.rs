@@ -8,6 +8,7 @@
 //! |---|---|
 //! | [`check`] | one check of one backend: rise, fall, when it is made again |
 //! | [`candidates`] | the checks of a backend that waits to join the ring |
+//! | `condition` | what this proxy makes of its checks of a backend, and so its vote |
 //! | [`votes`] | what the other proxies say |
 //! | [`marks`] | who has set a backend's state, and its weight |
 //! | `quorum` | the result of the votes, and which proxy is the leader |
@@ -49,6 +50,7 @@ use renumbering::Renumbering;
 pub mod already_sent;
 pub mod candidates;
 pub mod check;
+mod condition;
 mod decide;
 mod decision;
 mod explain;
@@ -468,45 +470,6 @@ impl Health {
     fn fails_here(&self, backend: BackendId) -> bool {
         self.watches_of(backend)
             .any(|(_, watch)| watch.in_trouble().is_some())
-    }
-
-    /// Whether this check makes the proxy vote `failed`.
-    fn votes_failed(&self, probe: Probe, watch: &Watch) -> bool {
-        watch.says() == Verdict::Failed
-            && !self.shared_failures.discards(probe)
-            && !self.is_full(probe, watch)
-    }
-
-    /// Whether this check lets the proxy vote `good`.
-    fn votes_good(&self, probe: Probe, watch: &Watch) -> bool {
-        watch.says() == Verdict::Good && !self.rejections.abstains(probe)
-    }
-
-    /// Our own verdict about a backend, since when, and why. Checks that fail at too many backends have no part in it.
-    pub fn verdict(&self, backend: BackendId) -> (Verdict, Wall, &str) {
-        let (mut good, mut since) = (None, Wall::default());
-        let mut full = None;
-        for (&probe, watch) in self.watches_of(backend) {
-            since = since.max(watch.since);
-            if self.shared_failures.leaves_out(probe) {
-                continue;
-            }
-            let why = watch.error.as_deref().unwrap_or_default();
-            match watch.says() {
-                Verdict::Failed if self.is_full(probe, watch) => {
-                    full.get_or_insert((Verdict::NotAccepting, watch.since, why));
-                }
-                _ if self.votes_failed(probe, watch) => {
-                    return (Verdict::Failed, watch.since, why);
-                }
-                _ => good = Some(self.votes_good(probe, watch) && good != Some(false)),
-            }
-        }
-        let verdict = match good {
-            Some(true) => Verdict::Good,
-            _ => Verdict::Unknown,
-        };
-        full.unwrap_or((verdict, since, ""))
     }
 
     /// A proxy has said something on a connection whose first line told that it is `from`.

@@ -61,7 +61,7 @@ impl Health {
 
     /// What all proxies say of a backend whose votes count here, this one included.
     pub(super) fn tally(&self, backend: BackendId, now: Mono) -> Tally {
-        let own = self.verdict(backend).0;
+        let own = self.condition(backend).vote();
         let insight = Insight {
             is_shared: self.is_left_out(backend),
             is_full: own == Verdict::NotAccepting,
@@ -167,7 +167,7 @@ impl Health {
     /// Whether a backend should be taken down as far as is known here, where a quorum cannot be had.
     pub(super) fn looks_bad(&self, backend: BackendId, consensus: Verdict) -> bool {
         consensus == Verdict::Failed
-            || self.verdict(backend).0 == Verdict::Failed
+            || self.condition(backend).vote() == Verdict::Failed
             || self.fails_left_out(backend).is_some()
     }
 

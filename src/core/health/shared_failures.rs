@@ -97,9 +97,9 @@ impl SharedFailures {
             .map(|(probe, _)| *probe)
     }
 
-    /// Whether a check is left out, or it is too early to say that the backend fails it.
-    pub(super) fn discards(&self, probe: Probe) -> bool {
-        self.discarded.contains_key(&probe)
+    /// Whether it is too early to say that only this backend fails a check.
+    pub(super) fn may_be_shared(&self, probe: Probe) -> bool {
+        self.discarded.get(&probe) == Some(&Discard::Premature)
     }
 }
 

@@ -1,5 +1,6 @@
 //! The floor of a tag with a standby. Only the side that serves counts, and a healthy standby lets all primaries go.
 
+use super::condition::Condition;
 use super::{Backend, Health, Kind, Verdict, View};
 use crate::Mono;
 use crate::pairs::PairRole;
@@ -27,7 +28,7 @@ impl Health {
     /// Whether a backend passes all checks here, or only this proxy's path to it is cut.
     fn has_no_objection(&self, backend: BackendId, view: &View) -> bool {
         self.watches_of(backend)
-            .all(|(&probe, watch)| self.votes_good(probe, watch))
+            .all(|(&probe, watch)| self.check_condition(probe, watch) == Some(Condition::Good))
             || self.is_only_unreachable(backend, view)
     }
 

@@ -1,6 +1,7 @@
 //! Keeps the error for which a backend was fenced. Once the host is off, its checks only say that it is unreachable.
 
 use crate::Mono;
+use crate::health::condition::Condition;
 use crate::health::{Health, Kind, Step, View};
 use homing_wire::identity::BackendId;
 
@@ -36,8 +37,13 @@ impl Health {
         let failing = self
             .watches_of(id)
             .filter(|(_, watch)| watch.failing.is_some());
-        let (probe, watch) = failing
-            .min_by_key(|(probe, watch)| (!self.votes_failed(**probe, watch), watch.failing))?;
+        let (probe, watch) = failing.min_by_key(|&(&probe, watch)| {
+            let condition = self.check_condition(probe, watch);
+            (
+                !matches!(condition, Some(Condition::Failed(_))),
+                watch.failing,
+            )
+        })?;
         Some(format!(
             "{}: {}",
             self.policy.checks[probe.check].name,

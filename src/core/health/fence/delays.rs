@@ -8,11 +8,13 @@
 //! Each proxy judges that by its own probes, and the command waits until a quorum votes `failed` without a delay. So
 //! one proxy that starts, or was cut off from the backends, neither grants a delay nor ends one.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Fence;
 use crate::Mono;
+use crate::health::condition::Condition;
 use crate::health::renumbering::Renumbering;
 use crate::health::{Health, Kind, Probe, Verdict, View, Watch};
 use homing_wire::health::{DelayReason, FenceDelay};
@@ -69,7 +71,7 @@ impl Health {
         }
         times.retain(|&id, _| self.fails_here(id));
         for (&id, time) in &mut times {
-            if self.verdict(id).0 == Verdict::Failed {
+            if self.condition(id).vote() == Verdict::Failed {
                 time.ends.get_or_insert(self.now + BOOT_TIME);
             }
         }
@@ -83,8 +85,12 @@ impl Health {
         }
     }
 
-    /// The delay that this proxy wants: the shortest among the checks by which it votes `failed`.
-    pub(in crate::health) fn own_fence_delay(&self, id: BackendId) -> Option<FenceDelay> {
+    /// The delay that one failed check asks for.
+    pub(in crate::health) fn check_fence_delay(
+        &self,
+        probe: Probe,
+        watch: &Watch,
+    ) -> Option<FenceDelay> {
         let delay = |reason, until: Option<Mono>| {
             let seconds = until?.since(self.now).div_ceil(Mono::SECOND);
             Some(FenceDelay {
@@ -92,22 +98,24 @@ impl Health {
                 reason,
             })
         };
-        let boot_time = self.fence.boot_times.get(&id);
-        let failed = self
-            .watches_of(id)
-            .filter(|(probe, watch)| self.votes_failed(**probe, watch));
-        let delays = failed.map(|(&probe, watch)| {
-            let boots = boot_time.and_then(|time| time.covers_until(probe, watch, self.now));
-            delay(DelayReason::SharedFailure, boots)
-                .max(delay(DelayReason::Restart, watch.may_restart_until()))
-        });
-        delays.min()?.filter(|_| self.tier_has_fence_command())
+        let boot_time = self.fence.boot_times.get(&probe.backend);
+        let boots = boot_time.and_then(|time| time.covers_until(probe, watch, self.now));
+        delay(DelayReason::SharedFailure, boots)
+            .max(delay(DelayReason::Restart, watch.may_restart_until()))
+    }
+
+    /// The delay that this proxy wants for a backend that has failed.
+    pub(in crate::health) fn own_fence_delay(&self, id: BackendId) -> Option<FenceDelay> {
+        match self.condition(id) {
+            Condition::Failed(Reverse(delay)) if self.tier_has_fence_command() => delay,
+            _ => None,
+        }
     }
 
     /// The time until a quorum votes `failed` without a delay. `None`: it does, or no quorum votes `failed` at all.
     pub(super) fn fence_delay(&self, id: BackendId, view: &View, now: Mono) -> Option<FenceDelay> {
         let mut delays = Vec::from_iter(self.votes.fence_delays(id, now));
-        if self.verdict(id).0 == Verdict::Failed {
+        if self.condition(id).vote() == Verdict::Failed {
             delays.push(self.own_fence_delay(id));
         }
         delays.sort_unstable();
