@@ -39,6 +39,7 @@ enum Exception {
     Floor,
     FenceCommand,
     StaleStandby,
+    RejectedCheck,
 }
 
 /// Whether no check of a proxy has a reason to vote against a backend.
@@ -203,6 +204,10 @@ impl<'a> Judge<'a> {
                     && self.world.farm.unfenceable.contains(&backend.id),
             ),
             (Exception::StaleStandby, self.is_stale_standby(backend)),
+            (
+                Exception::RejectedCheck,
+                backend.is_down && self.world.farm.expired_accounts.contains(&backend.id),
+            ),
         ];
         all.into_iter()
             .filter_map(|(exception, holds)| holds.then_some(exception))
@@ -305,6 +310,7 @@ fn names(row: &Row, exception: Exception) -> bool {
             row.exception,
             Some(Floor | SharedFailure | NoSubstitute | Pair)
         ),
+        Exception::RejectedCheck => row.exception == Some(RecoveryException::RejectedCheck),
         Exception::Full => matches!(row.decision, Decision::NotAccepting { .. }),
         Exception::FenceCommand => matches!(row.decision, Decision::Unfenced(_)),
         Exception::StaleStandby => row.decision == Decision::StaleStandby,
