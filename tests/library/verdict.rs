@@ -645,7 +645,7 @@ fn a_passdb_that_is_emptied_behind_a_cache_pages_until_its_repair() {
 #[test]
 fn closed_accounts_count_only_when_they_are_most_users_of_the_busiest_hour() {
     let day = quiet_site(|moment| moment.log_in(0..24, 0..0));
-    let evening = quiet_site(|moment| moment.log_in(0..14, 0..13));
+    let evening = quiet_site(|moment| moment.log_in(0..13, 0..12));
     let mut model = Model::before(&day);
     model.run(&day, 1);
     for _ in 0..8 {
