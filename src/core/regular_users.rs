@@ -25,6 +25,26 @@ const WEEK: Duration = Duration::from_hours(7 * 24);
 struct Hour {
     began: Mono,
     users: UserSample,
+    /// How many sampled users have gone to other backends.
+    departed: u32,
+}
+
+impl Hour {
+    /// Drops the users who have gone, and all once a quarter has. Closed accounts log in nowhere else, so after a drain
+    /// they would be the only ones left.
+    fn retain(&mut self, is_kept: impl Fn(u32) -> bool) {
+        let sampled = |users: &UserSample| users.ages().count() as u32;
+        let before = sampled(&self.users);
+        self.users = self.users.filter(|user, _| is_kept(user));
+        let left = sampled(&self.users);
+        self.departed = self.departed.saturating_add(before - left);
+        if self.departed > left / 3 {
+            *self = Hour {
+                began: self.began,
+                ..Hour::default()
+            };
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -41,7 +61,7 @@ impl OfBackend {
         if self.current.users.is_empty() || now.duration_since(self.current.began) >= HOUR {
             let next = Hour {
                 began: now,
-                users: UserSample::default(),
+                ..Hour::default()
             };
             let ended = std::mem::replace(&mut self.current, next);
             if ended.users.count() >= self.earlier.users.count()
@@ -55,9 +75,8 @@ impl OfBackend {
     }
 
     fn retain(&mut self, is_kept: impl Fn(u32) -> bool) {
-        for hour in [&mut self.current, &mut self.earlier] {
-            hour.users = hour.users.filter(|user, _| is_kept(user));
-        }
+        self.current.retain(&is_kept);
+        self.earlier.retain(&is_kept);
         let mut rejections = std::mem::take(&mut self.rejections);
         rejections.retain(|&user, _| self.has(user));
         self.rejections = rejections;
@@ -76,7 +95,11 @@ impl OfBackend {
 
 /// The regular users of each backend, as far as they log in through this proxy.
 #[derive(Debug, Default)]
-pub struct RegularUsers(BTreeMap<BackendId, OfBackend>);
+pub struct RegularUsers {
+    backends: BTreeMap<BackendId, OfBackend>,
+    /// When logins were last added. Rows repeat them for a minute, which must not refill a sample that has begun again.
+    learnt: Option<Mono>,
+}
 
 impl RegularUsers {
     /// Adds the logins among these `rows`. A user leaves all other backends, or a failover would double the measure.
@@ -86,41 +109,52 @@ impl RegularUsers {
             .filter(|row| row.outcome == UserOutcome::Served && row.protocol != DELIVERY)
             .filter_map(|row| Some((row.backend?, &row.users)));
         let mut latest = BTreeMap::new();
-        for (backend, users) in logins {
+        for (backend, users) in logins.clone() {
             for (user, age) in users.ages() {
                 let known = latest.entry(user).or_insert((age, backend));
                 *known = (age, backend).min(*known);
-            }
-            if self.0.len() < MAX_BACKENDS || self.0.contains_key(&backend) {
-                self.0.entry(backend).or_default().add(users, now);
             }
         }
         if latest.is_empty() {
             return;
         }
-        self.0.retain(|id, backend| {
-            backend.retain(|user| latest.get(&user).is_none_or(|(_, at)| at == id));
+        let is_at = |user, id| latest.get(&user).is_none_or(|(_, at)| *at == id);
+        self.backends.retain(|&id, backend| {
+            backend.retain(|user| is_at(user, id));
             now.duration_since(backend.current.began) < WEEK
         });
+        // Ages are whole seconds.
+        let since = |learnt| now.duration_since(learnt).as_secs() + 2;
+        let new = self.learnt.replace(now).map_or(u64::MAX, since);
+        for (id, users) in logins {
+            if self.backends.len() < MAX_BACKENDS || self.backends.contains_key(&id) {
+                let users = users.filter(|user, age| age < new && is_at(user, id));
+                self.backends.entry(id).or_default().add(&users, now);
+            }
+        }
     }
 
     /// Notes a rejected login, if its user is a regular one at this backend.
     pub fn record_rejection(&mut self, backend: BackendId, login: FailedLogin) {
-        if let Some(backend) = self.0.get_mut(&backend).filter(|it| it.has(login.user)) {
+        if let Some(backend) = self
+            .backends
+            .get_mut(&backend)
+            .filter(|it| it.has(login.user))
+        {
             backend.rejections.insert(login.user, login);
         }
     }
 
     /// Forgets the rejections at a backend.
     pub fn forget_rejections(&mut self, backend: BackendId) {
-        if let Some(backend) = self.0.get_mut(&backend) {
+        if let Some(backend) = self.backends.get_mut(&backend) {
             backend.rejections.clear();
         }
     }
 
     /// The regular users of a backend, and their rejections after its `last_login`.
     pub fn report(&self, id: BackendId, last_login: Mono, now: Mono) -> Option<Regulars> {
-        let backend = self.0.get(&id)?;
+        let backend = self.backends.get(&id)?;
         let rejected = backend.rejections.values();
         let rejected = rejected.filter(|login| login.at >= last_login);
         Some(Regulars {
@@ -135,8 +169,9 @@ impl RegularUsers {
         let stored = |hour: &Hour| StoredHour {
             began: hour.began.0,
             users: hour.users.clone(),
+            departed: hour.departed,
         };
-        let backends = self.0.iter().map(|(&id, backend)| StoredRegulars {
+        let backends = self.backends.iter().map(|(&id, backend)| StoredRegulars {
             backend: id,
             current: stored(&backend.current),
             earlier: stored(&backend.earlier),
@@ -146,16 +181,17 @@ impl RegularUsers {
 
     /// Goes on with a backend's users from the process before.
     pub fn resume(&mut self, stored: StoredRegulars) {
-        let hour = |StoredHour { began, users }| Hour {
-            began: Mono(began),
-            users,
+        let hour = |stored: StoredHour| Hour {
+            began: Mono(stored.began),
+            users: stored.users,
+            departed: stored.departed,
         };
         let backend = OfBackend {
             current: hour(stored.current),
             earlier: hour(stored.earlier),
             rejections: BTreeMap::new(),
         };
-        self.0.insert(stored.backend, backend);
+        self.backends.insert(stored.backend, backend);
     }
 }
 
@@ -173,16 +209,19 @@ mod tests {
         Mono(hour * 3600 * Mono::SECOND)
     }
 
+    fn served(protocol: &str, number: u8, users: Range<u32>, age: u64) -> OutcomeRow {
+        OutcomeRow {
+            backend: Some(backend(number)),
+            protocol: protocol.to_owned(),
+            outcome: UserOutcome::Served,
+            duration: 0,
+            users: UserSample::new(u32::MAX, users.map(|user| (user, age)).collect()),
+        }
+    }
+
     impl RegularUsers {
         fn serve(&mut self, protocol: &str, number: u8, users: Range<u32>, hour: u64) {
-            let row = OutcomeRow {
-                backend: Some(backend(number)),
-                protocol: protocol.to_owned(),
-                outcome: UserOutcome::Served,
-                duration: 0,
-                users: UserSample::new(u32::MAX, users.map(|user| (user, 0)).collect()),
-            };
-            self.learn(&[row], at(hour));
+            self.learn(&[served(protocol, number, users, 0)], at(hour));
         }
 
         fn count(&self, number: u8) -> u64 {
@@ -206,10 +245,30 @@ mod tests {
     }
 
     #[test]
-    fn the_users_of_a_failover_count_only_until_they_go_back() {
+    fn a_user_counts_only_at_its_last_backend() {
         let mut users = RegularUsers::default();
         users.serve("imap", 1, 0..20, 1);
-        users.serve("imap", 2, 10..20, 5);
-        assert_eq!([users.count(1), users.count(2)], [10, 10]);
+        users.serve("imap", 2, 15..20, 5);
+        assert_eq!([users.count(1), users.count(2)], [15, 5]);
+    }
+
+    #[test]
+    fn the_closed_accounts_that_a_drain_leaves_behind_are_no_regular_users() {
+        let mut users = RegularUsers::default();
+        users.serve("imap", 1, 0..35, 1);
+        users.serve("imap", 1, 5..7, 2);
+        for user in 5..35 {
+            users.serve("imap", 2, user..user + 1, 5);
+        }
+        assert_eq!([users.count(1), users.count(2)], [0, 30]);
+    }
+
+    #[test]
+    fn logins_of_just_before_a_drain_do_not_refill_the_sample() {
+        let mut users = RegularUsers::default();
+        users.learn(&[served("imap", 1, 0..35, 5)], at(1));
+        let rows = [served("imap", 1, 0..35, 10), served("imap", 2, 5..35, 0)];
+        users.learn(&rows, at(1) + Duration::from_secs(5));
+        assert_eq!([users.count(1), users.count(2)], [0, 30]);
     }
 }

@@ -150,6 +150,8 @@ pub struct StoredHour {
     pub began: u64,
     /// The users. Their ages mean nothing.
     pub users: UserSample,
+    /// How many further sampled users have gone to other backends since.
+    pub departed: u32,
 }
 
 /// A user who was rejected, and has not logged in since. An upgrade transfers it.
