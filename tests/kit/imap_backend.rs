@@ -348,6 +348,7 @@ impl Talk {
                 format!("{tag} OK [CAPABILITY IMAP4rev1 IDLE] Logged in at {number}")
             }
             "ID" => format!("* ID (\"name\" \"Dovecot\")\r\n{tag} OK ID completed."),
+            "IDLE" => "+ idling".to_owned(),
             "SEARCH" => "* OK Searched 50% of the mailbox".to_owned(),
             "LOGOUT" => format!("* BYE see you\r\n{tag} OK done"),
             _ => format!("{tag} OK done {name}"),

@@ -164,12 +164,12 @@ impl<'a> View<'a> {
         };
         let symptom = if *is_full {
             Symptom {
-                detail: "raise process_limit of Dovecot's login services".to_owned(),
+                detail: "raise process_limit of the service that Dovecot's log names, unless the mount hangs".to_owned(),
                 ..Symptom::new(
                     place,
                     answer.max(Answer::Partly),
                     Cause::BackendFull,
-                    "new logins get no greeting from {}",
+                    "new logins get no greeting or no session from {}",
                     HEALTH,
                 )
             }

@@ -73,7 +73,7 @@ impl Health {
             || self.votes.any_has_sessions(id, matters, self.now)
     }
 
-    /// A session at a backend was probed at this time, and would show a completed command: it is uncompressed IMAP.
+    /// At this time a session at a backend has had a command of the proxy's own open, which passes unless it hangs.
     pub fn session_probed(&mut self, backend: BackendId, at: Mono) {
         for (_, watch) in self.watches.range_mut(Probe::all_of(backend)) {
             watch.session_probed = Some(at);

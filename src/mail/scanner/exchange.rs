@@ -92,7 +92,7 @@ impl Exchange {
         }
     }
 
-    pub fn is_exact(&self) -> bool {
+    fn is_exact(&self) -> bool {
         matches!(self.mode, Mode::Exact | Mode::Ending)
     }
 

@@ -11,6 +11,8 @@
 //!
 //! Both touch the mailbox, so a backend whose storage hangs does not pass.
 
+use std::time::Duration;
+
 use memchr::{memchr, memmem};
 
 use super::responses::{Response, ResponseScanner};
@@ -21,6 +23,8 @@ use crate::{Protocol, Secret};
 const STATUS: &[u8] = b"homing STATUS INBOX (UIDVALIDITY)\r\n";
 /// A longer response is not the probe's, and passes without waiting for its end.
 const MAX_RESPONSE: usize = 4096;
+/// At its process limit, Dovecot closes a hibernated session within this time after a command.
+const UNHIBERNATE_TIME: Duration = Duration::from_secs(35);
 
 /// What the probe waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,11 +68,6 @@ pub struct SessionProbe {
 }
 
 impl SessionProbe {
-    /// Whether a session is IMAP whose commands are followed. Its backend then owes a response, or can be asked for one.
-    pub fn can_ask(scanner: &Scanner) -> bool {
-        matches!(&scanner.framing, Framing::Commands(it) if it.is_imap() && it.exchange.is_exact())
-    }
-
     /// The probe of the session that `scanner` follows, and the bytes that the backend must get now.
     pub fn begin(scanner: &Scanner) -> (SessionProbe, &'static [u8]) {
         let is_imap = matches!(&scanner.framing, Framing::Commands(it) if it.is_imap());
@@ -90,6 +89,17 @@ impl SessionProbe {
     /// Whether the session can go on without the probe, for example in another process.
     pub fn is_passive(&self) -> bool {
         matches!(self.step, Step::Watching | Step::Over) && self.response.is_empty()
+    }
+
+    /// Whether a backend that works would complete the probe's own command, which has been open for `age`.
+    ///
+    /// A client's command may take any time. So may DONE at first: a hibernated session needs a new process for it.
+    pub fn is_owed_response(&self, age: Duration) -> bool {
+        match self.step {
+            Step::StatusData | Step::Status => true,
+            Step::Done => age > UNHIBERNATE_TIME,
+            Step::Watching | Step::ClientsDone | Step::Idle | Step::Over => false,
+        }
     }
 
     /// Whether the probe has nothing left to do.
@@ -291,6 +301,18 @@ mod tests {
             assert_eq!(session.client, format!("{notified}b OK\r\n"));
             assert_eq!(session.has_passed, passes);
         }
+    }
+
+    #[test]
+    fn a_backend_owes_a_response_to_status_at_once_to_done_late_and_to_an_upload_never() {
+        let owes = |session: Probed| {
+            [0, 60].map(|age| session.probe.is_owed_response(Duration::from_secs(age)))
+        };
+        let silent = Probed::after(Protocol::Imap, "a NOOP\r\n", "a OK\r\n");
+        let uploading = Probed::after(Protocol::Imap, "a APPEND INBOX {99+}\r\nFrom", "");
+        assert_eq!(owes(silent), [true, true]);
+        assert_eq!(owes(Probed::idling()), [false, true]);
+        assert_eq!(owes(uploading), [false, false]);
     }
 
     #[test]

@@ -107,9 +107,15 @@ impl SessionProbes {
     }
 }
 
-/// Ranks a session for a probe; lower is better. IMAP can be asked, and the others must be waited for. A command would
-/// restart the autologout timer of an abandoned session, so those in IDLE and the active ones come first.
+/// Ranks a session for a probe; lower is better. IMAP can be asked, and the others must be waited for. IDLE comes second,
+/// since a hibernated session does not survive a command at the process limit. A command restarts the autologout timer
+/// of an abandoned session, so the active ones come first.
 fn rank(live: &LiveSession) -> impl Ord + use<> {
     let is_imap = live.about.protocol == SessionProtocol::Login(Protocol::Imap);
-    (!is_imap, !live.is_idling(), Reverse(live.active()))
+    (
+        !is_imap,
+        !live.is_between_commands(),
+        !live.is_idling(),
+        Reverse(live.active()),
+    )
 }

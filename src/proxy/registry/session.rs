@@ -355,6 +355,11 @@ impl LiveSession {
         self.under_way.load(Ordering::Relaxed) == Activity::Idle as u8
     }
 
+    /// Whether no command is open, not even IDLE.
+    pub(crate) fn is_between_commands(&self) -> bool {
+        self.under_way.load(Ordering::Relaxed) == Activity::Quiet as u8
+    }
+
     /// For a session that ends: how much longer its user's action may go on in another session. `None`: no longer.
     pub(super) fn rest_of_action(&self, now: Mono) -> Option<u64> {
         let rest = nanos(ACTION_PAUSE).checked_sub(now.since(self.active()))?;

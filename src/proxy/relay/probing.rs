@@ -47,22 +47,34 @@ impl Relay {
         {
             return Continue(());
         }
-        if SessionProbe::can_ask(&self.scanner) {
-            probes.note_probe(live, context.now);
-        }
         if self.probe().is_some_and(|probe| !probe.is_passive()) {
+            self.report_open_probe(context);
             return Continue(());
         }
         let (probe, command) = SessionProbe::begin(&self.scanner);
         if !command.is_empty() && !probes.charge(live) {
             return Continue(());
         }
-        self.extras.get_or_insert_default().probe = Some(probe);
+        let extras = self.extras.get_or_insert_default();
+        extras.probe = Some(probe);
+        extras.probe_began = context.now;
+        self.report_open_probe(context);
         if !command.is_empty() {
             self.client_flow = ClientFlow::Open;
             self.backend.send(Secret::new(command.to_vec()), context.io);
         }
         Continue(())
+    }
+
+    /// Tells the health checks of a probe that passes unless the backend hangs.
+    fn report_open_probe(&self, context: &SessionContext<'_>) {
+        if let Some(extras) = &self.extras
+            && let Some(probe) = &extras.probe
+            && probe.is_owed_response(context.now.duration_since(extras.probe_began))
+        {
+            let probes = &context.link.proxy.session_probes;
+            probes.note_probe(self.entered.live(), context.now);
+        }
     }
 
     /// Gives the client plain text of the backend, without the responses to the probe. Those are no activity of the user.

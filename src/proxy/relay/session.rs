@@ -105,6 +105,8 @@ pub(super) struct RelayExtras {
     /// The name that has logged in, if it is not the mailbox's.
     typed: Option<Box<[u8]>>,
     pub probe: Option<SessionProbe>,
+    /// When `probe` began.
+    pub probe_began: Mono,
     pub id_watch: Option<Box<IdWatch>>,
 }
 

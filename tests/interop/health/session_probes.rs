@@ -85,3 +85,19 @@ fn two_hung_sessions_do_not_speak_for_a_full_backend() {
         tier.backends[0].count_read(" STATUS ") > 4
     });
 }
+
+/// Dovecot may have hibernated a session in IDLE, and closes it if a command finds no free process.
+#[test]
+fn sessions_in_idle_are_spared_while_others_can_be_probed() {
+    let (tier, _sessions) = with_idle_sessions();
+    let mut phones = Vec::from_iter((0..8).map(|number| tier.log_in(0, &format!("phone{number}"))));
+    for phone in &mut phones {
+        phone.send(b"i IDLE\r\n");
+        assert!(phone.line().starts_with('+'));
+    }
+    let _queue = fill_listen_queue(&tier);
+    wait_until("each candidate has had its turn", PATIENCE, || {
+        tier.backends[0].count_read(" STATUS ") >= 8
+    });
+    assert_eq!(tier.backends[0].count_read("DONE"), 0);
+}
