@@ -117,29 +117,38 @@ fn a_running_director_with_a_releases_state() {
                 .count()
                 >= 4
         });
-        wait_until("the verdict has each backend whose checks fail", || {
-            let body = get("/metrics").body;
-            let is_at_fault = |backend: &str| {
-                let start = "homing_tier_fault{answer=\"no\"";
-                (body.lines()).any(|line| line.starts_with(start) && line.contains(backend))
-            };
-            body.contains("\nhoming_everybody_can_log_in{")
-                && body.contains("\nhoming_tier_verdict{answer=\"no\"} 1")
-                && ["127.61.0.11", "127.61.0.12", "127.61.0.14"]
-                    .into_iter()
-                    .all(is_at_fault)
-        });
+        let metrics_with_faults = || {
+            let mut body = String::new();
+            wait_until("the verdict has each backend whose checks fail", || {
+                body = get("/metrics").body;
+                has_all_faults(&body)
+            });
+            body
+        };
+        metrics_with_faults();
         let topics = [
             ("state", saved(&release)),
             ("admin", orders(&homing)),
             ("dump", dump(&homing, &release)),
             ("json", results(&homing)),
             ("http", documents::routes(&get("/api/openapi.json").json())),
-            ("metrics", metrics(&get("/metrics").body)),
+            ("metrics", metrics(&metrics_with_faults())),
         ];
         homing.stop();
         release.hold_all(&topics.each_ref().map(|(topic, facts)| (*topic, facts)));
     }
+}
+
+fn has_all_faults(exposition: &str) -> bool {
+    let is_at_fault = |backend: &str| {
+        let start = "homing_tier_fault{answer=\"no\"";
+        (exposition.lines()).any(|line| line.starts_with(start) && line.contains(backend))
+    };
+    exposition.contains("\nhoming_everybody_can_log_in{")
+        && exposition.contains("\nhoming_tier_verdict{answer=\"no\"} 1")
+        && ["127.61.0.11", "127.61.0.12", "127.61.0.14"]
+            .into_iter()
+            .all(is_at_fault)
 }
 
 /// The facts of an exposition. The records are of processes with io_uring. Where it is denied, no release lists that
@@ -363,6 +372,10 @@ fn results(homing: &Homing) -> Facts {
             &format!("{words} --json").replace("@USERS@", &users.display().to_string()),
         );
         documents::shape(words, &json(&text), &mut facts);
+        if words == "drain --status" {
+            // Once it is empty, the backend's failed check would be no fault in the metrics.
+            command(homing, "backend drain --cancel 127.61.0.11");
+        }
     }
     facts
 }
