@@ -52,6 +52,10 @@ struct Staged<'a> {
     disturbed: BackendId,
     /// The users who live at the broken backend at first.
     users: Vec<usize>,
+    /// The backends at which somebody has logged in. Guessers page at any other, if it rejects the check's account.
+    inhabited: Vec<BackendId>,
+    /// When the last second of the case has ended. The site's ticks overshoot it, which must not add up.
+    clock: u64,
 }
 
 impl Staged<'_> {
@@ -79,6 +83,13 @@ impl Staged<'_> {
         Staged {
             disturbed: backends[usize::from(!case.is_same_backend)],
             users: users_at(broken),
+            inhabited: Vec::from_iter(
+                backends
+                    .iter()
+                    .copied()
+                    .filter(|&it| !users_at(it).is_empty()),
+            ),
+            clock: site.world.now,
             site,
             monitoring,
             case,
@@ -98,6 +109,7 @@ impl Staged<'_> {
         self.site.world.farm.harmless_event = Some(self.case.event);
         if self.case.event == OrdinaryEvent::Reboot && self.case.layout != Layout::Pair {
             self.site.drain(self.disturbed);
+            self.clock = self.site.world.now;
         }
         for second in 0..=promise.end() {
             self.stage(second, &promise);
@@ -173,14 +185,16 @@ impl Staged<'_> {
     }
 
     fn pass_second(&mut self, second: u64) {
-        self.site.pass(SECOND);
+        self.clock += SECOND;
+        self.site
+            .pass(self.clock.saturating_sub(self.site.world.now));
         if !second.is_multiple_of(ROUND) {
             return;
         }
         if !self.case.is_night {
             self.monitoring.log_in_all(self.site.world);
         }
-        for &backend in &self.backends {
+        for &backend in &self.inhabited {
             self.monitoring.guess_passwords(backend, self.site.world);
         }
         if let Some(verdict) = self.monitoring.status(&mut self.site) {
