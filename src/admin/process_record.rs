@@ -17,6 +17,8 @@ pub struct ProcessRecord {
     started: Mono,
     status: Mutex<ProcessStatus>,
     reloaded_backends: ArcSwapOption<Vec<ConfiguredBackend>>,
+    pending_settings: Mutex<Vec<&'static str>>,
+    program_faults: Mutex<Vec<String>>,
 }
 
 impl ProcessRecord {
@@ -35,6 +37,8 @@ impl ProcessRecord {
             started: clock::mono(),
             status: Mutex::new(status),
             reloaded_backends: ArcSwapOption::empty(),
+            pending_settings: Mutex::default(),
+            program_faults: Mutex::default(),
         }
     }
 
@@ -69,6 +73,26 @@ impl ProcessRecord {
     /// The `backends` of the file at the last reload. `None`: there has been none.
     pub fn reloaded_backends(&self) -> Option<Arc<Vec<ConfiguredBackend>>> {
         self.reloaded_backends.load_full()
+    }
+
+    /// Keeps the names of the settings that a reload has accepted, and that only a new process can apply.
+    pub fn note_pending_settings(&self, settings: Vec<&'static str>) {
+        *self.pending_settings.lock() = settings;
+    }
+
+    /// The settings from the last [`ProcessRecord::note_pending_settings`].
+    pub fn pending_settings(&self) -> Vec<&'static str> {
+        self.pending_settings.lock().clone()
+    }
+
+    /// Keeps a sentence for each configured program that this process cannot run.
+    pub fn note_program_faults(&self, faults: Vec<String>) {
+        *self.program_faults.lock() = faults;
+    }
+
+    /// The sentences from the last [`ProcessRecord::note_program_faults`].
+    pub fn program_faults(&self) -> Vec<String> {
+        self.program_faults.lock().clone()
     }
 
     /// An upgrade is given up, and this process goes on.

@@ -52,4 +52,7 @@ pub struct ReloadResult {
     pub is_applied: bool,
     /// The differences, or the errors.
     pub lines: Vec<String>,
+    /// What will not work with the applied configuration, as a start would log it.
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }

@@ -7,6 +7,7 @@ use homing_api::verdict::{
     BackendEvidence, CheckedBackend, ProxyEvidence, ProxyWarning, Standing, Unchecked,
 };
 use homing_core::availability::{Facts, Tag};
+use homing_core::health::Row;
 use homing_core::wording::Wording;
 use homing_os::clock;
 use homing_settings::Config;
@@ -41,6 +42,9 @@ pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
     let of_listeners = listener_faults.into_iter().map(ProxyWarning::from);
     let delayed_address = outcomes.delayed_logins.lock().worst(clock::mono());
     let waiting_since = facts.ring.rules.waiting_since;
+    let programs = daemon.process.program_faults();
+    let rows = daemon.health.rows();
+    let pending = daemon.process.pending_settings();
     let evidence = ProxyEvidence {
         standing: standing(&facts, is_new),
         awaits_rules: facts.ring.rules.obstacle.is_some(),
@@ -62,11 +66,14 @@ pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
         unchecked: unchecked(&config),
         proven_services: outcomes.proven_services(),
         rejections,
-        backends: backends(daemon),
+        backends: backends(daemon, &rows),
         closed_tags: closed_tags(&facts.tags),
         warnings: of_listeners
             .chain(objections.filter_map(ProxyWarning::of))
+            .chain(programs.into_iter().map(ProxyWarning::of_program))
+            .chain(ProxyWarning::of_unusable_checks(&rows))
             .chain(delayed_address.map(ProxyWarning::from))
+            .chain(ProxyWarning::of_pending_settings(&pending))
             .collect(),
         watched,
     };
@@ -97,12 +104,11 @@ fn standing(facts: &Facts, is_new: bool) -> Standing {
     }
 }
 
-fn backends(daemon: &DaemonHandles) -> Vec<BackendEvidence> {
+fn backends(daemon: &DaemonHandles, rows: &[Row]) -> Vec<BackendEvidence> {
     let snapshot = daemon.user_table.snapshot();
     let users = daemon
         .user_table
         .counted_per_backend(snapshot.backends.len());
-    let rows = daemon.health.rows();
     let backends = snapshot
         .backends
         .iter()

@@ -77,6 +77,8 @@ fn usage(shown: BackendState, users: u64, is_down_by_health: bool) -> BackendUse
 }
 
 fn check_result(checks: &[&Row], date_of: impl Fn(Mono) -> Wall) -> CheckResult {
+    // A check that is not made has a warning of its own.
+    let checks = Vec::from_iter(checks.iter().copied().filter(|row| !row.is_unusable));
     let passes = |row: &&Row| row.state == State::Up && !row.is_failing;
     let has_login = |name: &str| Protocol::ALL.iter().any(|protocol| protocol.name() == name);
     let failing = checks

@@ -12,6 +12,7 @@
 //! | `listeners` | the rules for connections that name no user |
 //! | `delayed_addresses` | the note for an address at which many right passwords wait |
 //! | `objections` | what a proxy finds wrong with its own state |
+//! | `setup` | accepted settings that have no effect |
 //! | `recovery` | why health leaves a backend as it is |
 //! | `symptom` | what a rule finds at one backend or proxy |
 //! | `judge` | joins the symptoms |
@@ -32,6 +33,7 @@ mod objections;
 mod outcomes;
 mod proxies;
 mod recovery;
+mod setup;
 mod silence;
 mod symptom;
 mod text;

@@ -212,11 +212,14 @@ impl Worker {
             sandbox::run_unconfined(load).map_err(SetupError::NoThread)?
         };
         self.targets = self.checks.iter().map(load).collect();
-        for (check, target) in self.checks.iter().zip(&self.targets) {
+        let mut errors = BTreeMap::new();
+        for (index, (check, target)) in self.checks.iter().zip(&self.targets).enumerate() {
             if let Err(why) = target {
                 tracing::error!("health check {}: {why}: it is not made", check.name);
+                errors.insert(index, why.to_string());
             }
         }
+        self.health.set_unusable_checks(errors);
     }
 
     fn work(mut self) {
@@ -530,11 +533,10 @@ impl Worker {
     }
 
     fn begin_probe(&mut self, probe: Probe) {
-        let target = match self.targets.get(probe.check) {
-            Some(Ok(target)) => Arc::clone(target),
-            Some(Err(why)) => return self.health.not_probed(probe, format!("not made: {why}")),
-            None => return,
+        let Some(Ok(target)) = self.targets.get(probe.check) else {
+            return;
         };
+        let target = Arc::clone(target);
         let name = self
             .ring_view
             .as_ref()

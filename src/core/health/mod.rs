@@ -23,6 +23,7 @@
 //! | `not_accepting` | backends that are full, and keep their sessions |
 //! | `isolation` | a proxy that alone reaches no backend |
 //! | `rejections` | checks whose password or certificate is rejected |
+//! | `unusable` | checks whose password or TLS files cannot be read |
 //! | `probe_budget` | how many sessions the probes of such a backend may cost |
 //! | `flush` | when the users of a backend that is down leave it |
 //! | `under_way` | the failovers that logins wait for |
@@ -73,6 +74,7 @@ mod shared_failures;
 mod standby;
 mod transitions;
 mod under_way;
+mod unusable;
 pub mod votes;
 pub mod weights;
 
@@ -264,6 +266,7 @@ pub struct Health {
     shared_failures: shared_failures::SharedFailures,
     relapses: BTreeMap<BackendId, relapse::Relapses>,
     rejections: rejections::Rejections,
+    unusable: unusable::UnusableChecks,
     fence: fence::Fence,
     /// The tags that are logged as having no backend left.
     exhausted_tags: BTreeSet<Vec<u8>>,
@@ -298,6 +301,7 @@ impl Health {
             shared_failures: shared_failures::SharedFailures::default(),
             relapses: BTreeMap::new(),
             rejections: rejections::Rejections::default(),
+            unusable: unusable::UnusableChecks::default(),
             fence: fence::Fence::default(),
             exhausted_tags: BTreeSet::new(),
             overrides: BTreeMap::new(),
@@ -315,6 +319,7 @@ impl Health {
             let numbers = Renumbering::between(&self.policy.checks, &policy.checks);
             numbers.apply(&mut self.watches);
             self.rejections.renumber(&numbers);
+            numbers.apply(&mut self.unusable.suspended);
             self.shared_failures.renumber(&numbers);
             self.fence.renumber(&numbers);
         }
@@ -379,7 +384,7 @@ impl Health {
                 break;
             }
             let rhythm = self.policy.checks[probe.check].rhythm;
-            if watch.begin(rhythm, random(), now) {
+            if self.unusable.error(*probe).is_none() && watch.begin(rhythm, random(), now) {
                 due.push(*probe);
             }
         }
@@ -388,11 +393,17 @@ impl Health {
 
     /// When [`Health::due`] has something next.
     pub fn next_due(&self) -> Option<Mono> {
-        self.watches.values().filter_map(Watch::next).min()
+        let watches = self.watches.iter();
+        let usable = watches.filter(|(probe, _)| self.unusable.error(**probe).is_none());
+        usable.filter_map(|(_, watch)| watch.next()).min()
     }
 
     /// A probe has ended.
     pub fn probed(&mut self, probe: Probe, result: Result<(), Failure>, now: Mono, wall: Wall) {
+        // The probe may have begun before a reload.
+        if self.unusable.error(probe).is_some() {
+            return self.cancel_probe(probe);
+        }
         if let Some(plan) = self.policy.checks.get(probe.check)
             && result.is_ok()
             && !self.probes_host_only(probe)
@@ -446,7 +457,7 @@ impl Health {
         self.steps.push(Step::Say(Level::Info, text));
     }
 
-    /// A probe could not be begun, for a reason that is not the backend's.
+    /// A probe could not be begun for a passing lack of this proxy, such as of descriptors. That changes no state.
     pub fn not_probed(&mut self, probe: Probe, why: String) {
         if let Some(watch) = self.watches.get_mut(&probe) {
             watch.not_begun(why);
@@ -463,7 +474,9 @@ impl Health {
     /// The checks of a backend that have a part in votes.
     fn watches_of(&self, backend: BackendId) -> impl Iterator<Item = (&Probe, &Watch)> {
         let all = self.watches.range(Probe::all_of(backend));
-        all.filter(|(probe, _)| self.policy.checks[probe.check].failover)
+        all.filter(|&(&probe, _)| {
+            self.policy.checks[probe.check].failover && !self.unusable.is_ignored(probe)
+        })
     }
 
     /// Whether the last probe of a check that votes has failed at this proxy, or too many of the last ones.
@@ -535,6 +548,7 @@ impl Health {
             self.marks.forget_absent(is_there, now);
         }
         self.me = Some(view.me);
+        self.suspend_unusable(&view);
         self.review_rejections();
         self.apply_overrides(&view);
         self.take_recalled(view.handshaked, &view.backends, now);

@@ -42,6 +42,10 @@ impl Rejections {
         self.checks.get(&probe)
     }
 
+    pub fn forget(&mut self, probe: Probe) {
+        self.checks.remove(&probe);
+    }
+
     /// Whether a check is rejected, and the fault may be the backend's.
     pub fn abstains(&self, probe: Probe) -> bool {
         self.checks.contains_key(&probe) && self.accepted.contains(&probe.check)

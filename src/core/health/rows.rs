@@ -28,6 +28,8 @@ pub struct Row {
     pub changed: Option<Mono>,
     /// Why the last probe failed.
     pub error: Option<String>,
+    /// The check is not made, since one of its files cannot be read. `error` says which.
+    pub is_unusable: bool,
     /// How long probes take; `None`: there was none.
     pub took: Option<Took>,
     /// The last probe has failed, or too many of the last ones have.
@@ -82,6 +84,7 @@ impl Health {
                 since: watch.map_or(backend.changed, |watch| watch.since),
                 changed: watch.map(|watch| watch.changed),
                 error: watch.and_then(|watch| watch.error.clone()),
+                is_unusable: false,
                 took: watch.and_then(|watch| watch.times.took()),
                 is_failing: watch.is_some_and(|watch| watch.in_trouble().is_some()),
                 fails_after_login: watch
@@ -108,6 +111,10 @@ impl Health {
             };
             if let Some(rejection) = self.rejections.get(*probe) {
                 row.show_rejection(rejection, plan.rhythm.fall);
+            }
+            if let Some(error) = self.unusable.error(*probe) {
+                row.is_unusable = true;
+                row.error = Some(format!("not made: {error}"));
             }
             Some(row)
         };

@@ -14,6 +14,7 @@
 //! | `default_admin` | the admin socket of a proxy without an admin listener |
 //! | `elsewhere` | work that blocks, on a thread of its own |
 //! | `reload` | the configuration is read again |
+//! | `programs` | the status is told of configured programs that cannot be run |
 //! | `renewals` | secrets are read again when their links have been switched |
 //! | `periodic` | expiry, the state for Dovecot's master, the watchdog |
 //! | `placement_rules` | the ring is asked before they change; mail ports close while they differ |
@@ -34,6 +35,7 @@ mod mail_clients;
 mod periodic;
 mod placement_rules;
 mod predecessor;
+mod programs;
 mod ready;
 mod reload;
 mod renewals;
@@ -482,6 +484,7 @@ async fn look_after(
     begin(predecessor::admit_logins(Rc::clone(&shared)));
     begin(default_admin::make_later(Rc::clone(&shared), is_upgrade));
     begin(placement_rules::watch(Rc::clone(&shared)));
+    begin(programs::watch(Rc::clone(&shared)));
     begin(ready::end_start(Rc::clone(&shared)));
     begin(sweep(Rc::clone(&shared)));
     if shared.own.host_limits.connection_limit() > 0 {

@@ -23,6 +23,10 @@ pub struct Reloaded {
     pub proxy_files: ProxyFiles,
     /// The differences that the log has named.
     pub changes: Vec<String>,
+    /// The settings that differ, and need an upgrade or a restart.
+    pub pending: Vec<&'static str>,
+    /// What will not work. The log has these lines too.
+    pub warnings: Vec<String>,
 }
 
 impl Shared {
@@ -42,9 +46,13 @@ impl Shared {
     pub(super) async fn reload(&self, reload: &mut Reload, source: &mut ControlSource) {
         self.process.begin_reload();
         let result = self.try_reload(reload, source).await;
-        let is_applied = result.is_ok();
-        let (Ok(lines) | Err(lines)) = result;
-        let count = self.process.end_reload(ReloadResult { is_applied, lines });
+        let result = result.unwrap_or_else(|lines| ReloadResult {
+            is_applied: false,
+            lines,
+            warnings: Vec::new(),
+        });
+        let is_applied = result.is_applied;
+        let count = self.process.end_reload(result);
         // `systemctl reload` waits for it (dist/homing.service). Nothing can be done when nobody listens.
         let _ = match is_applied {
             true => systemd::notify(&format!("STATUS=reload {count}: done")),
@@ -54,12 +62,12 @@ impl Shared {
         };
     }
 
-    /// Returns the differences, or why nothing was changed. Both are logged.
+    /// Returns the differences and the warnings, or why nothing was changed. Both are logged.
     async fn try_reload(
         &self,
         reload: &Reload,
         source: &mut ControlSource,
-    ) -> Result<Vec<String>, Vec<String>> {
+    ) -> Result<ReloadResult, Vec<String>> {
         let logged = |line: String| {
             tracing::error!("{line}");
             vec![line]
@@ -89,9 +97,15 @@ impl Shared {
             .collect();
         let reloaded = (reload.apply)(read, &current)?;
         self.process.note_reloaded_backends(backends);
-        let changes = reloaded.changes.clone();
+        self.process.note_pending_settings(reloaded.pending.clone());
+        let result = ReloadResult {
+            is_applied: true,
+            lines: reloaded.changes.clone(),
+            warnings: reloaded.warnings.clone(),
+        };
         self.publish(reloaded, map);
-        Ok(changes)
+        self.check_programs();
+        Ok(result)
     }
 
     /// Reads the configuration and its user map on another thread. An invalid configuration has no map.
@@ -122,6 +136,8 @@ impl Shared {
             certificates,
             proxy_files,
             changes,
+            pending: _,
+            warnings: _,
         } = reloaded;
         self.lookups.user_table().config().store(config.clone());
         self.report_certificates(certificates.as_deref());

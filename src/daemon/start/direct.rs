@@ -2,6 +2,7 @@
 
 use std::mem::take;
 use std::os::fd::OwnedFd;
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -143,6 +144,7 @@ pub(super) fn direct(
         driver.restore_rules(&restored.ring.rules);
     }
     let apply = Rc::new(apply(
+        origin.config_file.clone(),
         level,
         Arc::clone(&http),
         Arc::clone(lookups.user_table()),
@@ -271,15 +273,18 @@ pub(super) fn read_again(args: &RunOptions, sockets: Sockets) -> ReadAgain {
 /// The second half of a reload: takes over what can change, and says what needs a restart. `adjust` makes of a file's
 /// settings what they are in this process, as was done at the start.
 fn apply(
+    file: PathBuf,
     level: Level,
     http: Arc<ArcSwap<http_io::HttpCredentials>>,
     user_table: Arc<UserTable>,
     adjust: impl Fn(&mut Config),
 ) -> impl Fn(Read, &Config) -> Result<Reloaded, Vec<String>> {
     move |read, current| {
+        let mut warnings = Vec::new();
         let mut new = match read {
             Ok(loaded) => {
                 warn(&loaded.warnings);
+                warnings.extend(loaded.warnings.iter().map(ToString::to_string));
                 loaded.settings
             }
             Err(problems) => {
@@ -291,8 +296,9 @@ fn apply(
         adjust(&mut new);
         let changes = settings::diff(current, &new);
         let new = new.in_place_of(current);
-        let (certificates, warnings) = usable(ring::certificates(&new), "the certificates")?;
-        warn(warnings);
+        let (certificates, of_ring) = usable(ring::certificates(&new), "the certificates")?;
+        warn(&of_ring);
+        warnings.extend(of_ring.iter().map(ToString::to_string));
         let served = usable(http::config(&new), "the files of http_*")?;
         let proxy_files = ProxyFiles::read(&new)
             .map_err(|error| logged(vec![format!("{error}; nothing was changed")]))?;
@@ -309,6 +315,14 @@ fn apply(
             .map_err(|error| logged(vec![format!("reload: {error}; nothing was changed")]))?;
         level.set(&new.log_level);
         http.store(Arc::new(served));
+        let of_rights = faults::permission_warnings(&file, &new, true);
+        warn(&of_rights);
+        warnings.extend(of_rights);
+        let waiting = changes
+            .iter()
+            .filter(|change| change.reload == table::Reload::Restart);
+        let mut pending = Vec::from_iter(waiting.map(|change| change.key));
+        pending.dedup();
         let mut changes = Vec::from_iter(changes.iter().map(ToString::to_string));
         if let Some(loss) = alias_loss {
             tracing::warn!("reload: {loss}");
@@ -319,6 +333,8 @@ fn apply(
             certificates,
             proxy_files,
             changes,
+            pending,
+            warnings,
         })
     }
 }

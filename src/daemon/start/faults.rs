@@ -385,22 +385,21 @@ fn files(
         return faults;
     }
     faults.extend(
-        permission_warnings(subject)
+        permission_warnings(subject.file, settings, subject.who.is_some())
             .into_iter()
             .map(Fault::nonfatal),
     );
     faults
 }
 
-/// What will not work for the user who runs, though the proxy does.
-fn permission_warnings(subject: &Subject<'_>) -> Vec<String> {
-    let settings = subject.settings;
+/// What will not work for the user who runs, though the proxy does. `names_user`: say who lacks a right.
+pub(super) fn permission_warnings(file: &Path, settings: &Config, names_user: bool) -> Vec<String> {
     let mut said = Vec::new();
     let mut say = |sentence, error: &(dyn Error + 'static)| {
-        said.push(by_whom(sentence, error, settings, subject.who.is_some()));
+        said.push(by_whom(sentence, error, settings, names_user));
     };
-    if let Err(error) = File::open(subject.file) {
-        let file = subject.file.display();
+    if let Err(error) = File::open(file) {
+        let file = file.display();
         let sentence = format!("{file}: {error}: every reload and upgrade will fail");
         say(sentence, &error);
     }
@@ -412,13 +411,7 @@ fn permission_warnings(subject: &Subject<'_>) -> Vec<String> {
     if let Some(what) = settings.state_store().and_then(|store| store.warning()) {
         say(format!("state_path: {what}"), &what);
     }
-    for (key, program) in programs(settings) {
-        if let Err(error) = may_run(program) {
-            let program = program.display();
-            let sentence = format!("{key}: {program} cannot be run: {error}");
-            say(sentence, &io::Error::from(error));
-        }
-    }
+    said.extend(program_faults(settings, names_user));
     for (key, socket) in preflight::auth_sockets(settings) {
         // One that is not there yet may come with Dovecot.
         if let Err(nix::errno::Errno::EACCES) = may(socket, AccessFlags::W_OK) {
@@ -481,6 +474,21 @@ pub fn programs(settings: &Config) -> impl Iterator<Item = (&'static str, &Path)
         .into_iter()
         .chain(fence)
         .chain(promote)
+}
+
+/// A sentence for each of the [`programs`] that this process cannot run. `names_user`: say who lacks a right.
+pub(crate) fn program_faults(settings: &Config, names_user: bool) -> Vec<String> {
+    let faults = programs(settings).filter_map(|(key, program)| {
+        let error = may_run(program).err()?;
+        let sentence = format!("{key}: {} cannot be run: {error}", program.display());
+        Some(by_whom(
+            sentence,
+            &io::Error::from(error),
+            settings,
+            names_user,
+        ))
+    });
+    faults.collect()
 }
 
 /// The program that is run when a user has been moved, with its setting, if its path is known before.

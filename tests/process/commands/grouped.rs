@@ -153,10 +153,14 @@ fn a_reload_reports_its_result_and_config_show_names_the_proxy_that_differs() {
     );
     tier.proxies[0].site.change("shutdown_timeout", "\"7 s\"");
     tier.proxies[0].site.write();
+    let said = tier.answer(0, &["reload"]);
+    // This site has no health listener, of which a start warns too.
+    let (result, warning) = said.split_once("homing: warning: ").expect(&said);
     assert_eq!(
-        tier.answer(0, &["reload"]),
+        result,
         "shutdown_timeout: 30 s -> 7 s: changed\nreloaded, 1 difference\n"
     );
+    assert!(warning.contains("[[listener]] of type health"), "{said}");
     let shown = tier.answer(0, &["config", "show"]);
     let (_, differences) = shown.split_once("# The proxies differ:").expect(&shown);
     for (value, proxy) in [("7 s", 0), ("30 s", 1)] {

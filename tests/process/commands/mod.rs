@@ -8,5 +8,6 @@ pub mod feedback;
 pub mod grouped;
 pub mod racks;
 pub mod read_tokens;
+pub mod reload_warnings;
 pub mod status;
 pub mod trace;

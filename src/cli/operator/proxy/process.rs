@@ -55,6 +55,9 @@ pub(crate) fn reload(common: &AdminOptions) -> Done {
         return Err(Failure::new(Code::Settings, result.lines.join("\n")));
     }
     if !common.json {
+        for warning in &result.warnings {
+            eprintln!("homing: warning: {}", output::safe(warning));
+        }
         let differences = result
             .lines
             .iter()

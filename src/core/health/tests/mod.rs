@@ -29,6 +29,7 @@ mod sick_proxy;
 mod standby;
 mod together;
 mod under_way;
+mod unusable;
 
 /// How often everybody looks.
 const TICK: u64 = Mono::SECOND / 4;
