@@ -10,6 +10,7 @@ use super::proxy_report::{ProxyReport, ProxyState};
 use super::stop::stop_obstacles;
 use crate::ring_report::{NoAnswer, RingDelivery, RingFailure, Unanswered};
 use homing_core::availability::spelling_warning;
+use homing_mail::penalty::network_text;
 use homing_wire::identity::BackendId;
 use homing_wire::traffic::{BackendTraffic, ConsumerTraffic, NameSpellings, TrafficCounts};
 
@@ -126,6 +127,9 @@ pub struct ProtocolSummary {
 pub struct Consumer {
     /// The mailbox, or the address. An IPv6 address stands for its /64.
     pub name: String,
+    /// Only for a client: its address or its IPv6 /64, in the form that a ban takes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network: Option<String>,
     /// Logins that are open. For an address it is an estimate at a proxy with many thousand sessions.
     pub sessions: u64,
     /// The recent rates, per second.
@@ -181,7 +185,7 @@ impl TierReport {
                 .collect(),
             backends: join_backends(all()),
             users: join_consumers(all(), |report| &report.traffic.users),
-            clients: join_consumers(all(), |report| &report.traffic.clients),
+            clients: join_clients(all()),
             warnings: Vec::from_iter(spelling_warning(&NameSpellings {
                 without_domain: all().find_map(|report| report.spellings.without_domain.clone()),
                 with_domain: all().find_map(|report| report.spellings.with_domain.clone()),
@@ -313,6 +317,14 @@ fn join_backends<'r>(reports: impl Iterator<Item = &'r ProxyReport>) -> Vec<Back
             .push(ProtocolSummary { protocol, traffic });
     }
     backends.into_values().collect()
+}
+
+fn join_clients<'r>(reports: impl Iterator<Item = &'r ProxyReport>) -> Vec<Consumer> {
+    let mut clients = join_consumers(reports, |report| &report.traffic.clients);
+    for client in &mut clients {
+        client.network = client.name.parse().ok().map(network_text);
+    }
+    clients
 }
 
 fn join_consumers<'r>(

@@ -380,6 +380,14 @@ pub fn network(client: IpAddr) -> IpAddr {
     }
 }
 
+/// A client's [`network`] in the form that a ban takes: an address, or a /64 with its length.
+pub fn network_text(client: IpAddr) -> String {
+    match network(client) {
+        IpAddr::V6(ip) if !is_translated(ip) => format!("{ip}/64"),
+        ip => ip.to_string(),
+    }
+}
+
 /// Whether an address has a prefix that is reserved for NAT64: 64:ff9b::/96 (RFC 6052) or 64:ff9b:1::/48 (RFC 8215).
 /// Behind such a translator one /64 may hold all clients of the IPv4 internet.
 fn is_translated(ip: Ipv6Addr) -> bool {

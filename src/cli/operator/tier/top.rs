@@ -158,7 +158,7 @@ fn consumer_table(title: &'static str, consumers: &[Consumer], rows: usize) -> T
     let mut table = Table::new(&[&[title], &figures::TITLES[..]].concat());
     for consumer in consumers.iter().take(rows) {
         table.row(
-            [consumer.name.clone()]
+            [consumer.network.as_ref().unwrap_or(&consumer.name).clone()]
                 .into_iter()
                 .chain(figures::cells(consumer.sessions, &consumer.per_second)),
         );
