@@ -9,14 +9,16 @@ use serde_json::{Value, json};
 use crate::answer_encoding::AnswerEncoding;
 use crate::homes::RingHomes;
 use crate::move_rates::MoveRates;
-use crate::requests::{ApiError, ApiResult, Completed, RingSessions, RingWhy};
+use crate::requests::{ApiError, ApiResult, BanEnded, Completed, RingSessions, RingWhy};
 use crate::ring_report::{Answers, proxy_name};
 use crate::tier::{
     ListTierEvents, ListTierSettings, ShowTier, TierEvents, TierReport, TierSettings, TraceQuery,
     TraceReport,
 };
-use homing_core::records::RecordError;
+use homing_core::records::{RecordError, Records};
 use homing_core::ring::{Answer, FailbackError, Request, RequestError};
+use homing_core::{Wall, bans};
+use homing_wire::admin::Network;
 use homing_wire::identity::MemberId;
 
 /// The result of a handler that has accepted its request.
@@ -24,7 +26,8 @@ use homing_wire::identity::MemberId;
 pub enum Outcome<Reply> {
     /// The request is carried out, and this is its reply.
     Reply(Reply),
-    /// The ring must make this change. The reply is [`Completed`], once the change is in force at this proxy.
+    /// The ring must make this change. The reply is [`Completed`] or [`BanEnded`], once the change is in force at this
+    /// proxy.
     /// [`Request::MoveRates`] changes nothing, and its reply is the ring's answer.
     Change(Request),
     /// All proxies must answer this query. The reply is the report of their answers.
@@ -48,21 +51,34 @@ impl<Reply: Serialize> Outcome<Reply> {
     }
 }
 
-/// The operator's reply, from the ring's answer to the request of [`Outcome::Change`].
+/// The operator's reply, from the ring's answer to the request of [`Outcome::Change`], and from the present `records`.
 ///
 /// # Errors
 /// The ring has not made the change.
-pub fn change_reply(request: &Request, answer: &Answer) -> ApiResult {
+pub fn change_reply(request: &Request, answer: &Answer, records: &Records, now: Wall) -> ApiResult {
     let error = match answer {
         Answer::Failed(error) => error,
         Answer::MoveRates(rates) => return Ok(json!(MoveRates::from(*rates))),
-        Answer::Done | Answer::Unconfirmed(_) => return Ok(json!(Completed::Done)),
+        Answer::Done | Answer::Unconfirmed(_) => return Ok(done_reply(request, records, now)),
     };
     Err(match request {
         Request::Failover(failover) => failback_error(&failover.tag, error),
         Request::Failback(tag) => failback_error(tag, error),
         _ => record_error(error),
     })
+}
+
+fn done_reply(request: &Request, records: &Records, now: Wall) -> Value {
+    if let Request::Record(change) = request
+        && let Some(network) = bans::lifted_by(change)
+    {
+        let banned = bans::list(records, now).into_iter();
+        return json!(BanEnded::of(
+            Network(network),
+            banned.map(|(other, _)| Network(other))
+        ));
+    }
+    json!(Completed::Done)
 }
 
 fn record_error(error: &RequestError) -> ApiError {
@@ -205,7 +221,7 @@ mod tests {
         });
         let full = Answer::Failed(RequestError::Record(RecordError::TooManyBans));
         assert!(matches!(
-            change_reply(&ban, &full),
+            change_reply(&ban, &full, &Records::default(), Wall(0)),
             Err(ApiError::TryAgain(_))
         ));
     }
@@ -214,7 +230,7 @@ mod tests {
     fn an_unconfirmed_failback_is_a_temporary_failure_that_names_its_tag() {
         let failback = Request::Failback("east".into());
         let unconfirmed = Answer::Failed(RequestError::Failback(FailbackError::Unconfirmed));
-        let reply = change_reply(&failback, &unconfirmed);
+        let reply = change_reply(&failback, &unconfirmed, &Records::default(), Wall(0));
         assert!(matches!(reply, Err(ApiError::TryAgain(text)) if text.starts_with("tag east: ")));
     }
 }

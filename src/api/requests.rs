@@ -130,7 +130,7 @@ requests! {
         "The networks that are banned in this ring.";
     AddBan -> Completed: Put "/api/v1/bans/{network}",
         "Bans an address or a network at all proxies of the ring, or changes the duration of a ban.";
-    EndBan -> Completed: Delete "/api/v1/bans/{network}",
+    EndBan -> BanEnded: Delete "/api/v1/bans/{network}",
         "Ends a ban at all proxies of the ring.";
     ListAttacks -> Attacks: Get "/api/v1/attacks" ? [USER, LIMIT, CURSOR],
         "The accounts under a brute force attack, at any proxy of the ring.";
@@ -394,6 +394,29 @@ pub struct EndBan {
     /// Exactly the network that was banned.
     #[schemars(with = "String")]
     pub network: Network,
+}
+
+/// A ban has ended.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct BanEnded {
+    /// Always `done`, as for other changes.
+    pub state: String,
+    /// The banned networks that contain this one, so that its clients are still refused. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(with = "Vec<String>")]
+    pub wider_bans: Vec<Network>,
+}
+
+impl BanEnded {
+    /// `banned`: the networks that are banned now.
+    pub fn of(ended: Network, banned: impl Iterator<Item = Network>) -> BanEnded {
+        BanEnded {
+            state: "done".to_owned(),
+            wider_bans: Vec::from_iter(
+                banned.filter(|other| *other != ended && other.0.contains(&ended.0)),
+            ),
+        }
+    }
 }
 
 /// Takes the mail proxy out of its tier.

@@ -122,6 +122,15 @@ pub fn is_banned(records: &Records, network: IpNet, now: Wall) -> bool {
     record.is_some_and(|it| now <= parts(&it.text).0)
 }
 
+/// The network whose ban a change lifts. `None`: it is another change.
+pub fn lifted_by(change: &RecordChange) -> Option<IpNet> {
+    let text = change
+        .text
+        .as_deref()
+        .filter(|_| change.kind == RecordKind::Ban)?;
+    network_of(&change.key).filter(|_| parts(text).0 == Wall(0))
+}
+
 /// The bans in force, in the order of their networks.
 pub fn list(records: &Records, now: Wall) -> Vec<(IpNet, StoredBan)> {
     let stored = |(network, record): (IpNet, &Record)| {

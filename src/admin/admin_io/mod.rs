@@ -338,7 +338,15 @@ impl AdminIo {
                     continue;
                 }
                 ring::Reply::Answer(answer) => match self.changes.remove(&ticket) {
-                    Some((request, form)) => form.response(change_reply(&request, &answer)),
+                    Some((request, form)) => {
+                        let snapshot = self.setup.daemon.user_table.snapshot();
+                        form.response(change_reply(
+                            &request,
+                            &answer,
+                            &snapshot.records,
+                            clock::real(),
+                        ))
+                    }
                     None => Response::from(&answer),
                 },
                 ring::Reply::Report(report) => {

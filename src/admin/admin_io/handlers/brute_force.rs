@@ -6,7 +6,9 @@ use super::{Handlers, page};
 use homing_api::attacks::{AttackRow, Attacks, ListAttacks};
 use homing_api::documents::lossy;
 use homing_api::outcome::Outcome;
-use homing_api::requests::{AddBan, ApiError, Bans, Completed, EndBan, Handle, Handled, ListBans};
+use homing_api::requests::{
+    AddBan, ApiError, BanEnded, Bans, Completed, EndBan, Handle, Handled, ListBans,
+};
 use homing_core::ring::Request;
 use homing_core::{Wall, bans};
 use homing_os::clock;
@@ -85,7 +87,7 @@ impl Handle<AddBan> for Handlers<'_> {
 }
 
 impl Handle<EndBan> for Handlers<'_> {
-    fn handle(&self, ban: EndBan) -> Handled<Completed> {
+    fn handle(&self, ban: EndBan) -> Handled<BanEnded> {
         let network = ban.network.0;
         let records = &self.daemon.user_table.snapshot().records;
         if !bans::is_banned(records, network, clock::real()) {

@@ -14,7 +14,8 @@ use crate::operator::failure::{Failure, Outcome};
 use crate::operator::options::values;
 use crate::operator::{Done, connect};
 use homing_api::requests::{
-    AddBan, ApiError, Completed, EndBan, Failback, Failover, Join, Leave, ListBans, TypedRequest,
+    AddBan, ApiError, BanEnded, Completed, EndBan, Failback, Failover, Join, Leave, ListBans,
+    TypedRequest,
 };
 use homing_os::clock;
 use homing_wire::admin::{Command, MailSessionRow, Network};
@@ -253,32 +254,46 @@ fn ban(args: &BanArgs) -> Result<(), Failure> {
     let Some(network) = args.network else {
         return list_bans(common, &mut client);
     };
-    let why = args.why.clone();
-    let result = match args.time {
-        Some(seconds) => client.call(AddBan {
-            network,
-            seconds,
-            why,
-        })?,
-        None => client.call(EndBan { network })?,
+    let Some(seconds) = args.time else {
+        return end_ban(common, &mut client, network);
     };
-    if !matches!(result, Err(ApiError::NotFound(_))) {
-        result?;
-        let state = match args.time {
-            Some(seconds) => format!("banned for {}", exact_duration(seconds)),
-            None => "no longer banned".to_owned(),
-        };
-        return report_done(common, &format!("{network}: {state}"));
-    }
+    let why = args.why.clone();
+    client.call(AddBan {
+        network,
+        seconds,
+        why,
+    })??;
+    report_done(
+        common,
+        &format!("{network}: banned for {}", exact_duration(seconds)),
+    )
+}
+
+fn end_ban(common: &AdminOptions, client: &mut Client, network: Network) -> Result<(), Failure> {
+    // The reply on the admin socket is a released line, which names no other bans.
     let bans = client.call(ListBans::default())??.items;
-    let wider = bans.iter().find(|it| it.network.0.contains(&network.0));
-    Err(Failure::not_found(match wider {
-        Some(ban) => format!(
-            "{network} has no ban of its own: end that of {}",
-            ban.network
-        ),
-        None => format!("{network} is not banned"),
-    }))
+    let ended = BanEnded::of(network, bans.iter().map(|ban| ban.network));
+    client
+        .call(EndBan { network })?
+        .map_err(|error| match (error, ended.wider_bans.first()) {
+            (ApiError::NotFound(_), Some(wider)) => Failure::not_found(format!(
+                "{network} has no ban of its own: end that of {wider}"
+            )),
+            (ApiError::NotFound(_), None) => Failure::not_found(format!("{network} is not banned")),
+            (other, _) => other.into(),
+        })?;
+    for wider in &ended.wider_bans {
+        eprintln!(
+            "{network}: its own ban has ended, but that of {wider} still holds: run `homing ban {wider} --end`"
+        );
+    }
+    if common.json {
+        output::json(&ended)
+    } else if ended.wider_bans.is_empty() {
+        report_done(common, &format!("{network}: no longer banned"))
+    } else {
+        Ok(())
+    }
 }
 
 fn list_bans(common: &AdminOptions, client: &mut Client) -> Result<(), Failure> {
