@@ -91,6 +91,10 @@ pub struct ProxyHomes {
     pub has_state_path: bool,
     /// Whether it has listeners for mail clients or for Dovecot. A witness has none.
     pub serves_users: bool,
+    /// Whether an operator's suspension also closes typed login names and listeners with their own backends there. False:
+    /// it is an older Homing.
+    #[serde(default)]
+    pub suspends_accounts: bool,
     /// The proxy's `user_map`; null: it has none.
     pub map: Option<MapState>,
     /// The proxy's home records; null: it is an older Homing.
@@ -144,6 +148,21 @@ pub struct UserHome {
     pub is_saved: bool,
     /// Sessions, deliveries and doveadm commands at this proxy itself, and one while Dovecot's are kicked.
     pub sessions: usize,
+    /// The mailboxes of another name that the auth service has chosen for this name, unless they are suspended too.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub mailboxes: Vec<String>,
+    /// What an operator's suspension leaves open. Absent without one, and if a whole domain has one user hash.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub same_hash: Option<SameHash>,
+}
+
+/// The sessions of a suspended user's hash under other names.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SameHash {
+    /// How many there are.
+    pub sessions: u64,
+    /// Some of their names.
+    pub names: Vec<String>,
 }
 
 /// Where all proxies place a user.
@@ -416,6 +435,7 @@ mod tests {
             proxy: name.to_owned(),
             has_state_path: true,
             serves_users: is_proxy,
+            suspends_accounts: true,
             map: is_proxy.then(MapState::default),
             records: Some(RecordsState::default()),
             users: vec![UserHome {

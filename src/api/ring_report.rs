@@ -2,7 +2,7 @@
 //!
 //! Each proxy makes a report of its own, as JSON. The proxy that asks joins them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
@@ -51,6 +51,9 @@ pub struct RingReport {
     /// A proxy serves Dovecot's login processes, whose sessions are not listed. Absent if none does.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub serves_dovecot: bool,
+    /// The mailboxes of another name that the auth service has chosen for the named user. Absent if none is known.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub mailboxes: BTreeSet<String>,
 }
 
 /// A session at some proxy.
@@ -181,6 +184,7 @@ impl RingReport {
             answered: vec![proxy],
             unanswered: Vec::new(),
             serves_dovecot: false,
+            mailboxes: BTreeSet::new(),
         }
     }
 }
@@ -310,6 +314,7 @@ impl Answers {
             all.sessions.extend(report.sessions);
             all.failures.extend(report.failures);
             all.deliveries.extend(report.deliveries);
+            all.mailboxes.extend(report.mailboxes);
             all.serves_dovecot |= report.serves_dovecot;
             if !report.truncated.is_empty() {
                 all.truncated.push(proxy.to_string());

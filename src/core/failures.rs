@@ -171,6 +171,8 @@ impl fmt::Display for Reason {
 pub struct Failure {
     /// The login name, as far as it is known; it may hold any characters.
     pub user: String,
+    /// The name that the client has typed, if the auth service has replaced it with `user`.
+    pub typed_name: Option<String>,
     /// The user's tag, empty for none.
     pub tag: String,
     /// Why the login has failed.
@@ -194,6 +196,7 @@ impl Failure {
         (self.reason, self.client, &self.user, &self.tag)
             == (other.reason, other.client, &other.user, &other.tag)
             && self.protocol == other.protocol
+            && self.typed_name == other.typed_name
     }
 }
 
@@ -248,6 +251,7 @@ impl Failures {
         for text in [&mut failure.user, &mut failure.tag, &mut failure.why] {
             cut(text);
         }
+        failure.typed_name.iter_mut().for_each(cut);
         let list = match failure.reason.is_ours() {
             true => &mut self.ours,
             false => &mut self.theirs,
@@ -355,6 +359,7 @@ mod tests {
     fn failure(user: &str, client: u8, reason: Reason) -> Failure {
         Failure {
             user: user.to_owned(),
+            typed_name: None,
             tag: String::new(),
             reason,
             why: "words".to_owned(),

@@ -148,6 +148,7 @@ impl Context {
         } = about.client.clone();
         let failure = Failure {
             user: String::from_utf8_lossy(user).into_owned(),
+            typed_name: None,
             tag: String::from_utf8_lossy(tag).into_owned(),
             reason,
             why: why.to_owned(),
@@ -184,6 +185,7 @@ impl Context {
         };
         let failure = Failure {
             user: text(&refused.user),
+            typed_name: None,
             tag: String::new(),
             reason: match refused.is_temporary() {
                 true => Reason::Auth,

@@ -58,6 +58,8 @@ pub enum Verdict {
 pub struct Grant {
     /// The user, for logs and lists.
     pub user: Vec<u8>,
+    /// The name that the service has read from the client's messages, if it reports that. Otherwise empty.
+    pub original_user: Vec<u8>,
     /// The name by which the user is placed.
     pub mailbox: Mailbox,
     /// What the backend is told.

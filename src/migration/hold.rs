@@ -73,6 +73,7 @@ impl PlaceHold {
         let extras = Extras {
             command: Some("migrate"),
             mailbox: Some(name.as_bytes()),
+            typed_name: None,
         };
         let now = clock::mono();
         let Some(session) = registry.enter_copy(about, extras, now) else {

@@ -39,6 +39,8 @@ pub enum Feature {
     LateSections = 0b1010,
     /// The section of the placement rules. An older program would warn of it.
     Rules = 0b1_0000,
+    /// [`Kind::TypedNames`].
+    TypedNames = 0b10_0000,
 }
 
 /// The features of one program. The default has none, as a hello without their byte.
@@ -47,7 +49,7 @@ pub struct Features(u8);
 
 impl Features {
     /// The features of this program.
-    pub const ALL: Features = Features(0b1_1111);
+    pub const ALL: Features = Features(0b11_1111);
 
     /// The features that a hello announces.
     pub fn of_hello(hello: &[u8]) -> Features {
@@ -125,6 +127,9 @@ pub enum Kind {
     MailboxAnswer,
     /// New: end the sessions with these numbers when nothing is under way in them.
     EndGracefully,
+    /// Old, before their [`Kind::Sessions`]: the numbers and typed login names of those whose auth service has replaced
+    /// the name. Only to a process with [`Feature::TypedNames`].
+    TypedNames,
 }
 
 /// The released name of the kind, as the log shows it.
@@ -137,7 +142,7 @@ impl fmt::Display for Kind {
     }
 }
 
-const KINDS: [Kind; 28] = [
+const KINDS: [Kind; 29] = [
     Kind::Hello,
     Kind::Offer,
     Kind::Willing,
@@ -166,6 +171,7 @@ const KINDS: [Kind; 28] = [
     Kind::MailboxQuestion,
     Kind::MailboxAnswer,
     Kind::EndGracefully,
+    Kind::TypedNames,
 ];
 
 /// The first bytes of a frame.

@@ -107,7 +107,7 @@ impl Connection {
             SessionScope::All => true,
             SessionScope::User(user) => self.hash() == user,
             SessionScope::LoginName(name) => name == format!("user{}", self.hash().0).as_bytes(),
-            SessionScope::Mailbox(name) => name == mailbox(self.user),
+            SessionScope::Mailbox(name) | SessionScope::Account(name) => name == mailbox(self.user),
             SessionScope::Backend(backend) => self.backend == backend,
         }
     }
@@ -263,7 +263,9 @@ impl SimTable {
                 self.ending.insert(serial, UserHash(1));
                 self.ended_backends.push((serial, backend));
             }
-            SessionScope::Mailbox(name) => _ = self.ended_mailboxes.insert(name.to_vec()),
+            SessionScope::Mailbox(name) | SessionScope::Account(name) => {
+                _ = self.ended_mailboxes.insert(name.to_vec())
+            }
             SessionScope::All | SessionScope::User(_) | SessionScope::LoginName(_) => {}
         }
     }

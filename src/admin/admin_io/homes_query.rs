@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::other_names;
 use super::setup::Setup;
 use crate::DaemonHandles;
 use homing_api::documents::lossy;
@@ -15,7 +16,7 @@ use homing_core::UserKey;
 use homing_core::records::RecordKind;
 use homing_core::registry::EndSessions;
 use homing_core::snapshot::Snapshot;
-use homing_core::suspension::reason_and_operator;
+use homing_core::suspension::{closes_account, reason_and_operator};
 use homing_core::users::{Home, shard_of};
 use homing_mail::name::home_key;
 use homing_os::clock;
@@ -86,6 +87,7 @@ impl Drop for PendingAnswer {
             proxy: String::new(),
             has_state_path: config.state_path.is_some(),
             serves_users: places_users(&config),
+            suspends_accounts: true,
             map: self.map.take(),
             records: Some(RecordsState {
                 is_initialised: snapshot.home_records.is_initialised_on_disk(),
@@ -134,6 +136,15 @@ impl PendingAnswer {
             && self.daemon.user_table.with_shard(shard_of(hash), |shard| {
                 shard.has_unseen_sessions(hash, now, snapshot)
             });
+        let meant = record.map_or(EndSessions::Suspended(key), |record| {
+            EndSessions::of_suspension(key, record)
+        });
+        let mut mailboxes = other_names::mailboxes(&self.daemon, key);
+        mailboxes.retain(|mailbox| {
+            !gate
+                .suspension(mailbox.as_bytes(), snapshot)
+                .is_some_and(closes_account)
+        });
         UserHome {
             tag: tag.map(lossy),
             map_tag: in_map.as_ref().ok().and_then(Option::as_deref).map(lossy),
@@ -145,9 +156,13 @@ impl PendingAnswer {
             is_undecided: places.iter().any(|it| matches!(it, Some(Home::Wait(_)))),
             suspension: record.map(|it| reason_and_operator(it).0.to_owned()),
             is_saved: records.is_saved(RecordKind::Suspension, key),
-            sessions: (self.daemon.mail.registry).count_sessions(EndSessions::Suspended(key))
+            sessions: self.daemon.mail.registry.count_sessions(meant)
                 + self.daemon.copies.running(key)
                 + usize::from(is_being_kicked),
+            mailboxes,
+            same_hash: record
+                .filter(|record| closes_account(record))
+                .and_then(|_| other_names::of_same_hash(&self.daemon, key, snapshot)),
             user,
         }
     }

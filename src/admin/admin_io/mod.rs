@@ -12,6 +12,7 @@
 //! | `operations` | typed requests of several steps, from the admin socket |
 //! | `ring_queries` | requests that go to all proxies |
 //! | `query_answers`, `homes_query`, `proxy_report` | this proxy's answers to them |
+//! | `other_names` | the names of a mailbox that a command for one name leaves open |
 //! | `verdict` | gets the verdict of the tier |
 //! | `evidence`, `watched` | this proxy's part in that verdict |
 //! | `sessions` | how many sessions somebody has |
@@ -32,6 +33,7 @@ mod handlers;
 mod homes_query;
 mod jobs;
 mod operations;
+mod other_names;
 mod proxy_report;
 mod query_answers;
 mod ring_queries;

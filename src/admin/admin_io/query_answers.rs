@@ -1,10 +1,12 @@
 //! This proxy's answers to queries that go to the whole ring, its own among them.
 
+use std::collections::BTreeSet;
+
 use serde_json::json;
 
 use super::jobs::Jobs;
 use super::setup::Setup;
-use super::{evidence, homes_query, proxy_report};
+use super::{evidence, homes_query, other_names, proxy_report};
 use homing_api::answer_encoding::AnswerEncoding;
 use homing_api::outcome::{EvidenceQuery, RingQuery};
 use homing_api::requests::{RingSessions, RingWhy};
@@ -102,9 +104,17 @@ fn sessions_report(setup: &Setup, request: &RingSessions, me: MemberId) -> RingR
     let limit = request.limit.unwrap_or(MAX_SESSIONS).min(MAX_SESSIONS);
     let user = request.user.as_deref().filter(|name| !name.is_empty());
     let sessions = oldest_sessions(setup, user, request.backend, limit);
+    let report = RingReport::of(me, sessions, limit, Vec::new(), Vec::new());
+    with_remarks(report, setup, user)
+}
+
+/// Adds what the rows of a report do not show.
+fn with_remarks(report: RingReport, setup: &Setup, user: Option<&str>) -> RingReport {
+    let mailboxes = user.map(|name| other_names::mailboxes(&setup.daemon, name.as_bytes()));
     RingReport {
         serves_dovecot: setup.daemon.user_table.config().load().serves_dovecot(),
-        ..RingReport::of(me, sessions, limit, Vec::new(), Vec::new())
+        mailboxes: BTreeSet::from_iter(mailboxes.unwrap_or_default()),
+        ..report
     }
 }
 
@@ -124,10 +134,8 @@ fn failures_report(setup: &Setup, request: &RingWhy, me: MemberId) -> RingReport
         )
     });
     let deliveries = deliveries.unwrap_or_default();
-    RingReport {
-        serves_dovecot: setup.daemon.user_table.config().load().serves_dovecot(),
-        ..RingReport::of(me, sessions, MAX_SESSIONS, failures, deliveries)
-    }
+    let report = RingReport::of(me, sessions, MAX_SESSIONS, failures, deliveries);
+    with_remarks(report, setup, user)
 }
 
 /// Up to `limit + 1` sessions of this proxy. The extra one shows that there are more.

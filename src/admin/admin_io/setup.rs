@@ -67,8 +67,11 @@ impl Setup {
             all.retain(|kept| {
                 // A lookup reports the name as it is placed, so only the proxy's names need the rules.
                 let rules = names.as_ref().filter(|_| kept.failure.via == Via::Proxy);
-                let name = hashed(rules, kept.failure.user.as_bytes());
-                self.context.username_hash.hash(&name, &mut scratch) == hash
+                let mut login_names = kept.failure.typed_name.iter().chain([&kept.failure.user]);
+                login_names.any(|name| {
+                    let name = hashed(rules, name.as_bytes());
+                    self.context.username_hash.hash(&name, &mut scratch) == hash
+                })
             });
         }
         all

@@ -20,16 +20,24 @@ pub(super) struct RemoteSessions {
     uncounted: BTreeSet<String>,
 }
 
-impl RemoteSessions {
-    /// Lists the sessions that are to end. `None`: the proxy is alone, or cannot ask the others.
+/// What the ring knows of a user before a command.
+#[derive(Default)]
+pub(super) struct SessionsBefore {
+    /// `None`: the proxy is alone, or cannot ask the others.
+    pub remote: Option<RemoteSessions>,
+    /// See [`RingReport::mailboxes`].
+    pub mailboxes: BTreeSet<String>,
+}
+
+impl SessionsBefore {
+    /// Asks all proxies, and keeps the sessions that are to end.
     pub(super) async fn list<C: Conversation>(
         proxy: &mut C,
         user: &str,
         is_to_end: impl Fn(&MailSessionRow) -> bool,
-    ) -> Result<Option<RemoteSessions>, C::Fault> {
-        let features = proxy.features()?;
-        if !features.reads_requests || user.is_empty() {
-            return Ok(None);
+    ) -> Result<SessionsBefore, C::Fault> {
+        if !proxy.features()?.reads_requests || user.is_empty() {
+            return Ok(SessionsBefore::default());
         }
         let question = RingSessions {
             user: Some(user.to_owned()),
@@ -42,14 +50,28 @@ impl RemoteSessions {
             .len()
             >= MAX_LINE
         {
-            return Ok(None);
+            return Ok(SessionsBefore::default());
         }
-        let Ok(report) = proxy.typed(question.clone()).await? else {
-            return Ok(None);
+        let Ok(mut report) = proxy.typed(question.clone()).await? else {
+            return Ok(SessionsBefore::default());
         };
+        Ok(SessionsBefore {
+            mailboxes: std::mem::take(&mut report.mailboxes),
+            remote: RemoteSessions::of(proxy, question, report, is_to_end).await?,
+        })
+    }
+}
+
+impl RemoteSessions {
+    async fn of<C: Conversation>(
+        proxy: &mut C,
+        question: RingSessions,
+        report: RingReport,
+        is_to_end: impl Fn(&MailSessionRow) -> bool,
+    ) -> Result<Option<RemoteSessions>, C::Fault> {
         let is_alone = report.answered.len() + report.unanswered.len() < 2;
         // The lists lack the sessions at Dovecot's login processes, so an empty one says nothing there.
-        if is_alone || !features.is_mail_only && report.sessions.is_empty() {
+        if is_alone || !proxy.features()?.is_mail_only && report.sessions.is_empty() {
             return Ok(None);
         }
         let Some(own) = own_name(proxy)

@@ -1,5 +1,6 @@
 //! A user is suspended or resumed, and all proxies confirm it.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use schemars::JsonSchema;
@@ -7,10 +8,12 @@ use serde::{Deserialize, Serialize};
 
 use super::Operation;
 use super::conversation::Conversation;
+use crate::Response;
 use crate::homes::{ChangeSuspension, HomesReport, RingHomes};
 use crate::http::{Arguments, Document, Problem};
 use crate::requests::ApiError;
 use crate::ring_report::{ANSWER_TIMEOUT, Unanswered};
+use homing_wire::admin::{Command, User, Whose};
 use homing_wire::record_text::operators_reason;
 
 /// The first pause between two questions to the ring: about the time of a write to disk.
@@ -61,6 +64,29 @@ pub struct SuspensionChanged {
     /// The proxies that have not confirmed. Empty: every proxy has the change on disk, and a suspended user has no
     /// session.
     pub unconfirmed: Vec<UnconfirmedChange>,
+    /// What a suspension leaves open.
+    #[serde(flatten)]
+    pub open: LeftOpen,
+}
+
+/// The ways to a mailbox that a suspension of one name does not close. A resume has none of these fields.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct LeftOpen {
+    /// The mailboxes of another name that the auth service has chosen for this login name. Their other names stay open.
+    /// Absent if none is known.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub mailboxes: BTreeSet<String>,
+    /// Sessions of the same user hash under other names, which go on. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sessions_of_other_names: Option<u64>,
+    /// Some of these names.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub other_names: BTreeSet<String>,
+    /// The proxies of an older release. They close neither a listener with its own backends, nor a login name that the
+    /// auth service replaces. Absent if there are none.
+    // Only on the admin socket is it empty then, so that a client can tell this daemon from an older one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub older_proxies: Option<Vec<String>>,
 }
 
 /// A proxy that has not confirmed. It gets the change when it is reachable.
@@ -87,7 +113,12 @@ impl Operation for SuspendUser {
     }
 
     fn document(&self, changed: Self::Reply, _: &Arguments) -> Result<Document, Problem> {
-        changed?.document()
+        let mut changed = changed?;
+        changed
+            .open
+            .older_proxies
+            .take_if(|proxies| proxies.is_empty());
+        changed.document()
     }
 }
 
@@ -105,7 +136,8 @@ impl Operation for ResumeUser {
     type Reply = Result<SuspensionChanged, ApiError>;
 
     async fn run<C: Conversation>(&self, proxy: &mut C) -> Result<Self::Reply, C::Fault> {
-        change(proxy, &self.user, None, self.timeout, None).await
+        let report = accepted!(change(proxy, &self.user, None, self.timeout, None).await?);
+        Ok(Ok(SuspensionChanged::of(&self.user, None, &report)))
     }
 
     fn document(&self, changed: Self::Reply, _: &Arguments) -> Result<Document, Problem> {
@@ -129,15 +161,49 @@ pub(super) async fn suspend<C: Conversation>(
     why: &str,
     timeout: u32,
 ) -> Result<Result<SuspensionChanged, ApiError>, C::Fault> {
-    let ring = accepted!(proxy.typed(RingHomes::default()).await?);
-    if let Some(obstacle) = ring.unsupported() {
+    // Only now can the user's sessions show their mailboxes.
+    let before = accepted!(proxy.typed(question(user)).await?);
+    if let Some(obstacle) = before.unsupported() {
         return Ok(Err(ApiError::Refused(obstacle.to_string())));
     }
-    change(proxy, user, Some(why), timeout, Some(ring.unanswered)).await
+    let absent = Some(before.unanswered.clone());
+    let after = accepted!(change(proxy, user, Some(why), timeout, absent).await?);
+    let mut changed = SuspensionChanged::of(user, Some(why), &after);
+    changed.open = LeftOpen::of(&before, &after);
+    let has_own_hash = after.user(0).any(|(_, home)| home.same_hash.is_some());
+    if has_own_hash && changed.unconfirmed.is_empty() {
+        let listed = count_with_dovecot(proxy, &changed.user).await;
+        changed.open.sessions_of_other_names = changed.open.sessions_of_other_names.max(listed);
+    }
+    Ok(Ok(changed))
 }
 
-/// Makes the change, and waits for all proxies. `absent`: the proxies that have missed an earlier question, if any was
-/// asked.
+fn question(user: &str) -> RingHomes {
+    RingHomes {
+        users: vec![user.to_owned()],
+        ..RingHomes::default()
+    }
+}
+
+/// Counts the sessions of a user hash at a proxy that serves Dovecot's login processes, as a kick does. No answer to a
+/// query of the ring has those. `None`: there are none, or nobody can tell.
+async fn count_with_dovecot<C: Conversation>(proxy: &mut C, user: &str) -> Option<u64> {
+    if proxy.features().ok()?.is_mail_only {
+        return None;
+    }
+    let whose = Whose::User {
+        user: User::Name(user.as_bytes().into()),
+        except: None,
+    };
+    // The user is suspended, whatever comes of this question.
+    match proxy.ask(&Command::Sessions(whose)).await {
+        Ok(Response::Count(count @ 1..)) => Some(count),
+        _ => None,
+    }
+}
+
+/// Makes the change, and waits for all proxies. Returns their last report. `absent`: the proxies that have missed an
+/// earlier question, if any was asked.
 ///
 /// Only a proxy that has missed every question ends the wait early. Each upgrade closes ring connections, so a running
 /// proxy can miss several in a row.
@@ -147,17 +213,13 @@ async fn change<C: Conversation>(
     why: Option<&str>,
     timeout: u32,
     mut absent: Option<Vec<Unanswered>>,
-) -> Result<Result<SuspensionChanged, ApiError>, C::Fault> {
+) -> Result<Result<HomesReport, ApiError>, C::Fault> {
     let change = ChangeSuspension {
         user: user.to_owned(),
         why: why.map(str::to_owned),
         expected: None,
     };
     accepted!(proxy.typed(change).await?);
-    let question = RingHomes {
-        users: vec![user.to_owned()],
-        ..RingHomes::default()
-    };
     let limit = Duration::from_secs(timeout.into());
     let mut pause = FIRST_PAUSE;
     let mut waited = Duration::ZERO;
@@ -166,7 +228,7 @@ async fn change<C: Conversation>(
         proxy.pause(pause).await;
         waited += pause;
         pause = (pause * 2).min(LONGEST_PAUSE);
-        match proxy.typed(question.clone()).await? {
+        match proxy.typed(question(user)).await? {
             Ok(report) => {
                 let absent = absent.get_or_insert_with(|| report.unanswered.clone());
                 absent.retain(|proxy| report.unanswered.contains(proxy));
@@ -174,7 +236,7 @@ async fn change<C: Conversation>(
                     || is_repeated && !absent.is_empty()
                     || report.unconfirmed(0, why).is_empty()
                 {
-                    return Ok(Ok(SuspensionChanged::of(user, why, &report)));
+                    return Ok(Ok(report));
                 }
                 if report.silent().next().is_some() {
                     // The question has taken this long at most.
@@ -209,6 +271,30 @@ impl SuspensionChanged {
         SuspensionChanged {
             user: user.to_owned(),
             unconfirmed: unconfirmed.collect(),
+            open: LeftOpen::default(),
+        }
+    }
+}
+
+impl LeftOpen {
+    /// Reads the reports from before and after a suspension.
+    fn of(before: &HomesReport, after: &HomesReport) -> LeftOpen {
+        let homes = before.user(0).chain(after.user(0));
+        let same_hash = || {
+            after
+                .user(0)
+                .filter_map(|(_, home)| home.same_hash.as_ref())
+        };
+        let sessions = same_hash()
+            .map(|same| same.sessions)
+            .fold(0, u64::saturating_add);
+        let serving = after.proxies.iter().filter(|proxy| proxy.serves_users);
+        let older = serving.filter(|proxy| !proxy.suspends_accounts);
+        LeftOpen {
+            mailboxes: homes.flat_map(|(_, home)| home.mailboxes.clone()).collect(),
+            sessions_of_other_names: (sessions > 0).then_some(sessions),
+            other_names: same_hash().flat_map(|same| same.names.clone()).collect(),
+            older_proxies: Some(older.map(|proxy| proxy.proxy.clone()).collect()),
         }
     }
 }

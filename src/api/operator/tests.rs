@@ -323,6 +323,29 @@ fn a_suspension_gives_up_early_only_on_a_proxy_that_has_never_answered() {
 }
 
 #[test]
+fn a_suspension_names_older_proxies_and_counts_the_sessions_that_dovecot_lists() {
+    const HOMES: &str = concat!(
+        r#"{"Ok":{"unanswered":[],"directors":["#,
+        r#"{"director":"old","has_state_path":true,"serves_users":true,"users":[]},"#,
+        r#"{"director":"old witness","has_state_path":true,"serves_users":false,"users":[]},"#,
+        r#"{"director":"new","has_state_path":true,"serves_users":true,"suspends_accounts":true,"users":[{"#,
+        r#""user":"ann","suspension":"stolen","is_saved":true,"is_undecided":false,"sessions":0,"#,
+        r#""same_hash":{"sessions":0,"names":[]}}]}]}}"#,
+    );
+    let replies = [HOMES, r#"{"Ok":{"state":"done"}}"#, HOMES, "OK\t2"];
+    let mut proxy = Scripted::new(|said: &[String]| replies.get(said.len() - 1).copied());
+    let suspend = SuspendUser {
+        user: "ann".to_owned(),
+        why: "stolen".to_owned(),
+        timeout: 60,
+    };
+    let changed = block_on(suspend.run(&mut proxy)).expect("a reply");
+    let open = changed.expect("a change").open;
+    assert_eq!(open.older_proxies, Some(vec!["old".to_owned()]));
+    assert_eq!(open.sessions_of_other_names, Some(2));
+}
+
+#[test]
 fn nobody_moves_unless_all_backends_have_gone_down() {
     let mut proxy = Scripted::new(|said: &[String]| match said.len() {
         2 => Some("OK"),

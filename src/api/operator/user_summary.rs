@@ -89,8 +89,14 @@ impl UserSummary {
             "The account is under a brute force attack, so logins from new addresses are slowed.".to_owned()
         });
         let delivery = failed_delivery_sentence(&report, now);
-        let answer = [state.clone(), login(Wording::Released), attack.clone()];
-        let headline = [login(Wording::Current), attack, delivery, state];
+        let mailbox = mailbox_sentence(user, &report);
+        let answer = [
+            state.clone(),
+            login(Wording::Released),
+            attack.clone(),
+            mailbox.clone(),
+        ];
+        let headline = [login(Wording::Current), attack, delivery, state, mailbox];
         UserSummary {
             answer: Vec::from_iter(answer.into_iter().flatten()).join(" "),
             headline: Vec::from_iter(headline.into_iter().flatten()).join(" "),
@@ -145,6 +151,14 @@ fn state(user: &str, places: &[Why], report: &RingReport) -> String {
             backends.join(" and ")
         ),
     }
+}
+
+/// `None`: the auth service has not replaced the name, as far as the proxies have seen.
+fn mailbox_sentence(user: &str, report: &RingReport) -> Option<String> {
+    let mailboxes = Vec::from_iter(report.mailboxes.iter().map(String::as_str)).join(" and ");
+    (!mailboxes.is_empty()).then(|| {
+        format!("The auth service gives {user} the mailbox {mailboxes}, which has its own placement and suspension.")
+    })
 }
 
 /// The newest one, unless a session has begun after it.

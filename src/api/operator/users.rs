@@ -1,5 +1,6 @@
 //! Moves and kicks.
 
+use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 
 use schemars::JsonSchema;
@@ -9,7 +10,7 @@ use super::Operation;
 use super::backends::subject;
 use super::conversation::Conversation;
 use super::places::{home, places};
-use super::remote_sessions::RemoteSessions;
+use super::remote_sessions::SessionsBefore;
 use super::sessions::{Ended, count, end_sessions, unconfirmed};
 use super::user_summary::is_login;
 use crate::Response;
@@ -66,6 +67,13 @@ pub struct Moved {
     pub ended: Ended,
     /// Sessions that stay where they are, because the auth service names their backend: the address of each.
     pub fixed_at: Vec<String>,
+    /// The backend `to` is down. The user's logins and deliveries go there all the same. Absent if it is up.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_down: bool,
+    /// The mailboxes of another name that the auth service has chosen for this login name. They do not move.
+    /// Absent if none is known.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub mailboxes: BTreeSet<String>,
 }
 
 impl Operation for MoveUser {
@@ -92,14 +100,14 @@ impl Operation for MoveUser {
             except: Some(backend),
         });
         let command = Command::UserMove { user, backend };
-        let remote = match self.counts && !self.dry_run && refusal.is_none() {
+        let before = match self.counts && !self.dry_run && refusal.is_none() {
             true => {
-                RemoteSessions::list(proxy, &self.user, |session| {
+                SessionsBefore::list(proxy, &self.user, |session| {
                     siblings.contains(&session.backend)
                 })
                 .await?
             }
-            false => None,
+            false => SessionsBefore::default(),
         };
         let mut ended = match refusal {
             Some(refusal) => Ended::of(Response::Text(refusal)),
@@ -107,7 +115,7 @@ impl Operation for MoveUser {
             None if found.is_some() => Ended::of(Response::OK),
             None => Ended::of(Response::Status(Reply::NotFound)),
         };
-        if let Some(remote) = remote {
+        if let Some(remote) = before.remote {
             remote.add_to(&mut ended, proxy).await;
         }
         let (tag, row, _) = found.unwrap_or_default();
@@ -121,6 +129,8 @@ impl Operation for MoveUser {
                 Response::OK if !self.dry_run => fixed(proxy, &self.user, backend).await,
                 _ => Vec::new(),
             },
+            is_down: target.is_some_and(|row| row.down),
+            mailboxes: before.mailboxes,
             ended,
         })
     }
@@ -204,6 +214,10 @@ pub struct Kicked {
     pub ended: Ended,
     /// Sessions of the same user hash under other names, which go on. Counted only if no session had this name.
     pub sessions_of_other_names: Option<u64>,
+    /// The mailboxes of another name that the auth service has chosen for this login name. Their other names go on.
+    /// Absent if none is known.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub mailboxes: BTreeSet<String>,
     /// Always empty: no kick takes a backend out of service.
     pub tags_without_backend: Vec<String>,
 }
@@ -227,15 +241,15 @@ impl Operation for KickUser {
                 nowait,
             },
         };
-        let remote = match whose {
+        let before = match whose {
             Some(_) => {
-                RemoteSessions::list(proxy, &self.user, |session| is_login(&session.protocol))
+                SessionsBefore::list(proxy, &self.user, |session| is_login(&session.protocol))
                     .await?
             }
-            None => None,
+            None => SessionsBefore::default(),
         };
         let mut ended = end_sessions(proxy, command, self.graceful, whose).await?;
-        if let Some(remote) = remote {
+        if let Some(remote) = before.remote {
             remote.add_to(&mut ended, proxy).await;
         }
         if self.counts && field.is_some() && ended.reply == Response::OK {
@@ -256,6 +270,7 @@ impl Operation for KickUser {
                 _ => None,
             },
             ended,
+            mailboxes: before.mailboxes,
             tags_without_backend: Vec::new(),
         })
     }

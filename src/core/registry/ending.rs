@@ -3,8 +3,10 @@
 use homing_wire::identity::BackendId;
 
 use super::{QuietUsers, Registered, has_left};
+use crate::records::Record;
 use crate::ring::Kick;
 use crate::snapshot::Snapshot;
+use crate::suspension::closes_account;
 use crate::users::{Entry, awaits_move};
 use crate::{Mono, TagId, UserHash, UserKey};
 
@@ -24,8 +26,10 @@ pub enum EndSessions<'a> {
     /// The user table has forgotten or relocated this user, or with `None` any users, and no kick follows. Sessions end
     /// that are not where the table says.
     Displaced(Option<UserHash>),
-    /// This mailbox is suspended. Sessions end gracefully, but for those at a listener's own backends.
+    /// Homing has suspended this mailbox. Sessions end gracefully, but for those at a listener's own backends.
     Suspended(&'a [u8]),
+    /// An operator has suspended this name. All sessions with it as their mailbox or login name end gracefully.
+    AccountSuspended(&'a [u8]),
     /// A user has another home. Sessions that were placed under any other tag end gracefully.
     NewHome {
         /// The full name of the mailbox.
@@ -65,6 +69,8 @@ pub enum SessionScope<'a> {
     LoginName(&'a [u8]),
     /// Under the full name of a mailbox. The user hash will not do: it collides, and a domain may share it.
     Mailbox(&'a [u8]),
+    /// Under a name, both as that of a mailbox and as a login name.
+    Account(&'a [u8]),
     /// At a backend.
     Backend(BackendId),
 }
@@ -116,6 +122,15 @@ impl<'a> EndSessions<'a> {
         }
     }
 
+    /// What the suspension of a name means. See [`closes_account`].
+    pub fn of_suspension(name: &'a [u8], record: &Record) -> EndSessions<'a> {
+        if closes_account(record) {
+            Self::AccountSuspended(name)
+        } else {
+            Self::Suspended(name)
+        }
+    }
+
     /// The user whose move is in the user table by now, so that the gate for tasks opens.
     pub fn moved_user(self) -> Option<UserHash> {
         match self {
@@ -140,6 +155,7 @@ impl<'a> EndSessions<'a> {
             Self::Moved(key) => SessionScope::User(key.hash),
             Self::LivesAt(user, _) | Self::Displaced(Some(user)) => SessionScope::User(user),
             Self::Kicked(name) => SessionScope::LoginName(name),
+            Self::AccountSuspended(name) => SessionScope::Account(name),
             Self::Suspended(mailbox) | Self::NewHome { mailbox, .. } => {
                 SessionScope::Mailbox(mailbox)
             }
@@ -174,7 +190,7 @@ impl<'a> EndSessions<'a> {
                 is_in_share && session.tag.is_some() && !session.is_task && !session.is_kicked
             }
             Self::Relocated(_) => !session.is_kicked,
-            Self::Displaced(_) | Self::Fenced => true,
+            Self::AccountSuspended(_) | Self::Displaced(_) | Self::Fenced => true,
         }
     }
 
@@ -197,7 +213,9 @@ impl<'a> EndSessions<'a> {
             }
             Self::Displaced(_) => Manner::IfMisplaced,
             Self::Evacuated { .. } => Manner::Disconnect,
-            Self::Suspended(_) => GracefulEnd::Suspension.manner(session),
+            Self::Suspended(_) | Self::AccountSuspended(_) => {
+                GracefulEnd::Suspension.manner(session)
+            }
             Self::NewHome { .. } => GracefulEnd::NewHome.manner(session),
             Self::Switched { spares_tasks, .. } if spares_tasks && session.is_task => {
                 Manner::Spared
@@ -288,6 +306,7 @@ mod tests {
         let now = Some(Manner::Now);
         let spared = Some(Manner::Spared);
         let graceful = |cause| Some(Manner::Gracefully(cause));
+        let suspended = graceful(GracefulEnd::Suspension);
         let switched = |spares_tasks| EndSessions::Switched {
             backend,
             spares_tasks,
@@ -305,7 +324,11 @@ mod tests {
             (EndSessions::Relocated(backend), [now, now, None, now]),
             (
                 EndSessions::Suspended(b"ann"),
-                [graceful(GracefulEnd::Suspension), spared, spared, None],
+                [suspended, spared, spared, None],
+            ),
+            (
+                EndSessions::AccountSuspended(b"ann"),
+                [suspended, spared, spared, suspended],
             ),
             (
                 new_home(b"new"),

@@ -83,6 +83,23 @@ impl QuietUsers {
         self.awaiting_kick.get(user, now).is_some()
     }
 
+    /// The kick of a login name has come, and has found sessions of `users`. The ring has tested the hash of the `name`,
+    /// which differs from theirs if an auth service has named the mailbox. They take over its mark, so that their open
+    /// commands finish.
+    pub fn pass_mark(&mut self, name: UserHash, users: &[UserHash], now: Mono) {
+        if users.is_empty() || !self.is_marked(name, now) {
+            return;
+        }
+        for &user in users.iter().filter(|user| **user != name) {
+            // Not `Silence`: nobody has tested these users at the other proxies.
+            self.awaiting_kick
+                .insert(user, QuietTest::NoSession, now, MARK_LIFETIME);
+        }
+        if !users.contains(&name) {
+            self.use_mark(name, now);
+        }
+    }
+
     /// The user's kick has come. A mark is for one kick: the next one ends active sessions too.
     pub(super) fn use_mark(&mut self, user: UserHash, now: Mono) {
         if self.awaiting_kick.get(user, now) == Some(QuietTest::Silence) {

@@ -26,6 +26,9 @@ struct Said {
     may_be_proxied: bool,
     is_barred: bool,
     user: Vec<u8>,
+    original_user: Vec<u8>,
+    /// A master user has logged in, whose name `original_user` may be.
+    is_master_login: bool,
     destuser: Vec<u8>,
     host: Vec<u8>,
     hostip: Vec<u8>,
@@ -107,6 +110,8 @@ impl Said {
             b"nologin" => self.is_barred = true,
             // The first counts, as in lookups.
             b"user" if self.user.is_empty() => self.user = value(),
+            b"original_user" => self.original_user = value(),
+            b"auth_user" => self.is_master_login = true,
             b"destuser" => self.destuser = value(),
             b"host" => self.host = value(),
             b"hostip" => self.hostip = value(),
@@ -233,6 +238,11 @@ impl Said {
             credentials: Arc::new(credentials),
             route,
             user: self.user,
+            original_user: if self.is_master_login {
+                Vec::new()
+            } else {
+                self.original_user
+            },
             tag: self.tag,
             forward: self.forward,
             quirks: self.quirks,

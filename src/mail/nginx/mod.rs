@@ -307,6 +307,7 @@ impl Said<'_> {
             .ok_or("has a name or a password that cannot be sent to a backend")?;
         Ok(Verdict::Accepted(Box::new(Grant {
             user: user.to_vec(),
+            original_user: Vec::new(),
             mailbox: Mailbox::Typed(credentials.mailbox().to_vec()),
             credentials: Arc::new(credentials),
             route: Route {

@@ -15,6 +15,17 @@ use crate::{Refusal, Secret};
 /// The delay after an empty password: as long as Dovecot makes those wait whose password is wrong.
 const EMPTY_PAUSE: Duration = Duration::from_secs(2);
 
+/// The name of the account that the client has asked the service for. Empty: it is not known.
+fn typed_name<'a>(client: &'a Credentials, grant: &'a Grant) -> &'a [u8] {
+    match grant.mailbox {
+        // Only the service can read the name in the messages of CRAM-MD5 and the like.
+        _ if client.user.is_empty() => &grant.original_user,
+        // An nginx auth server never sees PLAIN's authorisation name, so the client could put any name there.
+        Mailbox::Typed(_) => &client.user,
+        Mailbox::Known(_) => client.mailbox(),
+    }
+}
+
 impl Session {
     /// What came of [`Action::Authenticate`]. `stamp`: where and when, for a client that reads of a failure.
     pub fn authenticated(&mut self, verdict: Verdict, stamp: &str, now: Duration) {
@@ -93,6 +104,11 @@ impl Session {
         self.login.as_ref().is_some_and(|login| login.follows_rules)
     }
 
+    /// The login name as the client has typed it, if the auth service has replaced it with another name.
+    pub fn typed_name(&self) -> Option<&[u8]> {
+        self.login.as_ref()?.typed_name.as_deref()
+    }
+
     /// When the client has connected.
     pub fn began(&self) -> Duration {
         self.begin
@@ -139,6 +155,7 @@ impl Session {
         self.login = Some(Login {
             mailbox: self.policy.names.mailbox(credentials.mailbox()),
             follows_rules: true,
+            typed_name: None,
             credentials: Arc::new(credentials),
             grant: None,
             is_proven: false,
@@ -222,6 +239,12 @@ impl Session {
             Mailbox::Typed(name) => self.policy.names.mailbox(name),
             Mailbox::Known(name) => self.policy.names.without_master(name),
         };
+        let typed = typed_name(&login.credentials, &grant);
+        // The rules for names may come to the same result as the service, as with a default domain.
+        let is_replaced = !typed.is_empty()
+            && !typed.eq_ignore_ascii_case(&grant.user)
+            && self.policy.names.mailbox(typed) != self.policy.names.mailbox(&grant.user);
+        login.typed_name = is_replaced.then(|| typed.into());
         // For lists and the log. The backend is told what the service has said.
         login.credentials = Arc::new(Credentials {
             user: grant.user.clone(),

@@ -167,6 +167,8 @@ struct Login {
     mailbox: Vec<u8>,
     /// The rules for names have made it of what [`Credentials::mailbox`] says.
     follows_rules: bool,
+    /// See [`Session::typed_name`].
+    typed_name: Option<Box<[u8]>>,
     place: Option<Destination>,
     since: Duration,
     reconnects: u8,

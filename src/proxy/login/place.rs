@@ -5,8 +5,10 @@ use std::ops::ControlFlow;
 
 use homing_dial::backend::FENCED;
 use homing_mail::log::{BackendFailureKind, elements};
+use homing_mail::sasl::Credentials;
 use homing_mail::session::{Claim, Destination};
 use homing_os::tcp::has_closed;
+use homing_user_table::homes::HomeRefusal;
 use homing_wire::home::{HomeFailure, HomeFault};
 use homing_wire::identity::BackendService;
 use homing_wire::upgrade::PlaceAnswer;
@@ -143,6 +145,7 @@ impl Login {
         &mut self,
         context: &mut SessionContext<'_>,
     ) -> Result<UserBackend<Destination>, HomeFailure> {
+        self.check_account(context)?;
         let service = &*self.client.service;
         let answer = match service.pool {
             // A listener's own backends relay outbound mail and open no mailbox, so no home is searched.
@@ -161,6 +164,31 @@ impl Login {
             PlaceAnswer::Refused => UserBackend::Nowhere,
             PlaceAnswer::Moving | PlaceAnswer::Later => UserBackend::Moving,
         })
+    }
+
+    /// Refuses a login if an operator has suspended one of its names. The gate for homes knows only the mailbox, and a
+    /// listener with its own backends does not pass it. As there, ask again once the session is in the registry.
+    #[inline]
+    fn check_account(&self, context: &mut SessionContext<'_>) -> Result<(), HomeFailure> {
+        if context.placement.has_suspensions() && self.has_suspended_name(context.placement) {
+            return Err(HomeRefusal::Suspended.into());
+        }
+        Ok(())
+    }
+
+    #[cold]
+    fn has_suspended_name(&self, placement: &mut Placement) -> bool {
+        let session = &self.session;
+        let is_relayed = self.client.service.pool.is_some();
+        // A name that follows the rules leads to the mailbox.
+        let user = session.credentials().filter(|_| !session.follows_rules());
+        let mut login_names = user
+            .map(Credentials::mailbox)
+            .into_iter()
+            .chain(session.typed_name());
+        is_relayed && placement.is_account_suspended(session.mailbox())
+            || login_names
+                .any(|name| placement.is_account_suspended(&session.names().mailbox(name)))
     }
 
     fn seeker<'w>(&self, context: &SessionContext<'w>) -> Seeker<'w> {
@@ -217,19 +245,22 @@ impl Login {
         let is_limited = most > 0 && !context.link.penalties.is_unlimited(client);
         if is_limited && context.link.registry.sessions.count_from(user, client) >= most {
             self.session.claimed(Claim::Full(most), context.time());
-        } else if self.client.service.pool.is_some() {
-            self.session.claimed(Claim::Granted, context.time());
         } else {
             self.claim(context);
         }
     }
 
-    /// Enters the session in the registry, and then the user in the table.
+    /// Enters the session in the registry, and then the user in the table. A listener's own backends give no place.
     fn claim(&mut self, context: &mut SessionContext<'_>) {
         if self.entered.is_none() {
             self.entered = self.enter_session(context);
         }
-        let Some(answer) = self.look_again(TableAccess::Claim, context) else {
+        let answer = match self.check_account(context) {
+            Err(failure) => Some(Err(failure)),
+            Ok(()) if self.client.service.pool.is_some() => Some(Ok(PlaceAnswer::Granted)),
+            Ok(()) => self.look_again(TableAccess::Claim, context),
+        };
+        let Some(answer) = answer else {
             // The open question names the session, so that stays in the registry.
             self.undecided = Some(Undecided::Claim);
             return;
@@ -284,6 +315,7 @@ impl Login {
         let extras = Extras {
             mailbox: Some(self.session.mailbox()),
             command: None,
+            typed_name: self.session.typed_name(),
         };
         let owner = context.link.owner(self.client.token());
         let id = &self.session.origin().session;

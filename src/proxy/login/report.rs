@@ -246,6 +246,9 @@ impl Login {
         let origin = session.origin();
         Some(Failure {
             user: String::from_utf8_lossy(user).into_owned(),
+            typed_name: session
+                .typed_name()
+                .map(|name| String::from_utf8_lossy(name).into_owned()),
             tag: String::from_utf8_lossy(session.tag()).into_owned(),
             reason,
             why,

@@ -28,9 +28,11 @@ use crate::registry::{LiveSession, Registry, SessionInfo, UserPlaces};
 use crate::thread_link::ThreadLink;
 use homing_core::failures::{Failure, Reason};
 use homing_core::kick_cause::{KickCause, KickedSession};
+use homing_core::records::RecordKind;
 pub(crate) use homing_core::registry::PlaceCheck;
 use homing_core::registry::{Places, has_left};
 use homing_core::snapshot::Snapshot;
+use homing_core::suspension::closes_account;
 use homing_core::users::Home;
 use homing_core::{DelayReason, Mono, Refusal, TagId, UserHash, UserKey, Via};
 use homing_dial::backend::Dialer;
@@ -247,14 +249,16 @@ impl Placement {
         }
         let known = key.and_then(|key| self.user_table.peek(key, clock::wall(), snapshot));
         let home = known.and_then(|entry| snapshot.backend(entry.backend()));
-        let kicked = KickedSession {
-            user: session.hash,
-            name: self.registry.sessions.naming().hash(&session.user),
-            backend: key.map(|_| session.backend),
-            home: home.map(|it| it.id),
-            is_moving: known.is_some_and(|entry| entry.is_killing()),
-        };
-        self.registry.commands.lock().cause(kicked, snapshot, now)
+        live.login_names().find_map(|name| {
+            let kicked = KickedSession {
+                user: session.hash,
+                name: self.registry.sessions.naming().hash(name),
+                backend: key.map(|_| session.backend),
+                home: home.map(|it| it.id),
+                is_moving: known.is_some_and(|entry| entry.is_killing()),
+            };
+            self.registry.commands.lock().cause(kicked, snapshot, now)
+        })
     }
 
     /// Looks after a session at `backend`. `refresh`: it keeps its user's place.
@@ -291,6 +295,20 @@ impl Placement {
     /// Whether there is neither a map nor a suspension.
     pub fn are_homes_idle(&mut self) -> bool {
         self.user_table.homes.is_idle(self.snapshot.load())
+    }
+
+    /// Whether any user is suspended.
+    #[inline]
+    pub fn has_suspensions(&mut self) -> bool {
+        self.snapshot.load().records.count(RecordKind::Suspension) > 0
+    }
+
+    /// Whether an operator has suspended this name. See [`closes_account`].
+    pub fn is_account_suspended(&mut self, name: &[u8]) -> bool {
+        let homes = &self.user_table.homes;
+        homes
+            .suspension(name, self.snapshot.load())
+            .is_some_and(closes_account)
     }
 
     /// What all threads share.

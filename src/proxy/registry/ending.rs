@@ -66,6 +66,7 @@ impl Registry {
             SessionScope::User(user) => self.sessions.of_hash(user),
             SessionScope::LoginName(name) => self.sessions.of_name(name),
             SessionScope::Mailbox(mailbox) => self.sessions.of_mailbox(mailbox),
+            SessionScope::Account(name) => self.sessions.of_account(name),
             SessionScope::Backend(backend) => self.sessions.at_backend(Some(backend)),
         };
         let mapped = self
@@ -102,6 +103,10 @@ impl Registry {
     fn decide_manners(&self, request: EndSessions<'_>, meant: &[Arc<LiveSession>]) -> Vec<Manner> {
         // Held throughout: `SessionGuard::may_finish` sees either the user's mark or the session's own flag.
         let mut quiet = self.quiet.lock();
+        if let EndSessions::Kicked(name) = request {
+            let users = Vec::from_iter(meant.iter().map(|live| live.about.hash));
+            quiet.pass_mark(self.sessions.naming().hash(name), &users, clock::mono());
+        }
         let registered = meant.iter().map(|live| live.registered());
         let manners = request.manners(registered, &mut quiet, clock::mono());
         for (live, &manner) in meant.iter().zip(&manners) {

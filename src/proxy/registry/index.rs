@@ -99,7 +99,7 @@ struct AtBackend {
 #[derive(Default)]
 struct Shard {
     by_user: ByHash,
-    /// Only sessions whose name leads to another hash than their user's, as when an auth service names the mailbox.
+    /// Only the login names that lead to another hash than their user's, as when an auth service names the mailbox.
     by_name: ByHash,
     by_backend: BTreeMap<BackendId, AtBackend>,
     by_protocol: [usize; SessionProtocol::COUNT],
@@ -110,16 +110,36 @@ struct Shard {
     busiest_clients: Leaders<IpAddr>,
 }
 
+/// The hashes of [`LiveSession::login_names`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct NameHashes {
+    user: UserHash,
+    /// Without a typed name it is the session's own hash, which needs no entry.
+    typed: UserHash,
+}
+
 impl Shard {
-    /// Makes a session that is still here findable by the hash of its name.
-    fn set_name(&mut self, live: &Arc<LiveSession>, name: UserHash) {
+    /// Makes a session that is still here findable by the hashes of its login names.
+    fn set_names(&mut self, live: &Arc<LiveSession>, names: NameHashes) {
         let user = live.about.hash;
-        let was = UserHash(live.name_hash.load(Relaxed));
-        if was != name && self.by_user.contains(user, live) {
-            live.name_hash.store(name.0, Relaxed);
-            self.by_name.remove(was, live);
-            if name != user {
-                self.by_name.insert(name, live);
+        let typed = live.typed();
+        let was = NameHashes {
+            user: UserHash(live.name_hash.load(Relaxed)),
+            typed: typed.map_or(user, |typed| UserHash(typed.hash.load(Relaxed))),
+        };
+        if was == names || !self.by_user.contains(user, live) {
+            return;
+        }
+        live.name_hash.store(names.user.0, Relaxed);
+        if let Some(typed) = typed {
+            typed.hash.store(names.typed.0, Relaxed);
+        }
+        for hash in [was.user, was.typed] {
+            self.by_name.remove(hash, live);
+        }
+        for hash in [names.user, names.typed] {
+            if hash != user {
+                self.by_name.insert(hash, live);
             }
         }
     }
@@ -149,6 +169,18 @@ impl Naming {
     /// A name that is not UTF-8 counts as lists show it, which is how an operator will type it.
     pub(crate) fn hash(&self, name: &[u8]) -> UserHash {
         self.hash_of_mailbox(&self.mailbox(name))
+    }
+
+    fn hashes_of(&self, live: &LiveSession) -> NameHashes {
+        NameHashes {
+            user: self.hash(&live.about.user),
+            typed: self.typed_hash(live),
+        }
+    }
+
+    fn typed_hash(&self, live: &LiveSession) -> UserHash {
+        live.typed_name()
+            .map_or(live.about.hash, |name| self.hash(name))
     }
 
     fn mailbox(&self, name: &[u8]) -> Vec<u8> {
@@ -187,6 +219,10 @@ impl SessionIndex {
             true => about.hash,
             false => naming.hash_of_mailbox(&mailbox),
         };
+        let names = NameHashes {
+            user: name,
+            typed: naming.typed_hash(live),
+        };
         let mut shard = self.shard(about.hash);
         shard.by_user.insert(about.hash, live);
         shard.by_protocol[about.protocol.index()] += 1;
@@ -207,8 +243,8 @@ impl SessionIndex {
         // New rules are stored before their shards are read: either this sees the rules, or they see the session.
         let newest = self.naming();
         match newest.version == naming.version {
-            true => shard.set_name(live, name),
-            false => shard.set_name(live, newest.hash(&about.user)),
+            true => shard.set_names(live, names),
+            false => shard.set_names(live, newest.hashes_of(live)),
         }
     }
 
@@ -223,7 +259,11 @@ impl SessionIndex {
                 .just_ended
                 .insert(about.hash, live.active(), now, rest);
         }
-        shard.set_name(live, about.hash);
+        let unindexed = NameHashes {
+            user: about.hash,
+            typed: about.hash,
+        };
+        shard.set_names(live, unindexed);
         shard.by_user.remove(about.hash, live);
         shard.by_protocol[about.protocol.index()] -= 1;
         if let Some(backend) = shard.by_backend.get_mut(&about.backend) {
@@ -262,8 +302,8 @@ impl SessionIndex {
         });
         self.naming.store(Arc::clone(&naming));
         for live in self.all() {
-            let name = naming.hash(&live.about.user);
-            self.shard(live.about.hash).set_name(&live, name);
+            let names = naming.hashes_of(&live);
+            self.shard(live.about.hash).set_names(&live, names);
         }
     }
 
@@ -463,20 +503,48 @@ impl SessionIndex {
         found
     }
 
-    /// The sessions of a mailbox, however either name was typed.
+    /// The sessions that have any spelling of this name as their mailbox or as a login name.
+    ///
+    /// It does not wait while sessions are indexed by new rules, and may then miss a login name. The ring thread calls it
+    /// each second for each suspension, and must not stall.
+    pub(super) fn of_account(&self, name: &[u8]) -> Vec<Arc<LiveSession>> {
+        let mut found = self.of_mailbox(name);
+        found.extend(self.of_indexed_name(name));
+        for spelling in other_spellings(name) {
+            found.extend(self.of_indexed_name(&spelling));
+        }
+        found.sort_unstable_by_key(|live| live.position.number);
+        found.dedup_by_key(|live| live.position.number);
+        found
+    }
+
+    /// The mailboxes that the sessions of a login name have opened, once for each session.
+    pub fn mailboxes_of(&self, name: &[u8]) -> Vec<Vec<u8>> {
+        let sessions = self.of_name(name).into_iter();
+        let naming = self.naming();
+        let logins = sessions.filter(|live| !live.about.protocol.is_task());
+        Vec::from_iter(logins.map(|live| live.mailbox(&naming.rules).into_owned()))
+    }
+
+    /// The sessions of a login name, however either name was typed, and also if the auth service has replaced it.
     pub fn of_name(&self, name: &[u8]) -> Vec<Arc<LiveSession>> {
-        let (_renaming, naming) = (self.renaming.read(), self.naming());
+        let _renaming = self.renaming.read();
+        self.of_indexed_name(name)
+    }
+
+    fn of_indexed_name(&self, name: &[u8]) -> Vec<Arc<LiveSession>> {
+        let naming = self.naming();
         let (rules, hash) = (&naming.rules, naming.hash(name));
         let mut found = self.of_hash(hash);
         for shard in &self.shards {
             found.extend(shard.lock().by_name.of(hash).cloned());
         }
         let mailbox = rules.mailbox(name);
-        found.retain(|live| {
-            let user = &live.about.user;
+        let is_meant = |user: &[u8]| {
             rules.mailbox(user) == mailbox
                 || matches!(String::from_utf8_lossy(user), Cow::Owned(shown) if rules.mailbox(shown.as_bytes()) == mailbox)
-        });
+        };
+        found.retain(|live| live.login_names().any(is_meant));
         found
     }
 

@@ -108,7 +108,7 @@ pub struct SessionInfo {
     pub tag: Option<Box<[u8]>>,
     /// The listener has backends of its own.
     pub is_relayed: bool,
-    /// The name of the mailbox, as it was typed.
+    /// The name of the mailbox, as it was typed or as the auth service has given it.
     pub user: Box<[u8]>,
     /// The rules for names have made the mailbox's name of that: new ones may make another.
     pub follows_rules: bool,
@@ -171,6 +171,8 @@ pub struct Extras<'a> {
     /// The name by which the user is placed. It is kept only if it does not follow from [`SessionInfo::user`]. Empty: it
     /// is not known, so the session counts for every mailbox of its hash.
     pub mailbox: Option<&'a [u8]>,
+    /// The login name as the client has typed it, if the auth service has replaced it with [`SessionInfo::user`].
+    pub typed_name: Option<&'a [u8]>,
 }
 
 /// The owned form of `Extras`, behind one pointer.
@@ -178,6 +180,15 @@ pub struct Extras<'a> {
 struct KeptExtras {
     command: Option<Box<str>>,
     mailbox: Option<Box<[u8]>>,
+    typed: Option<Box<TypedName>>,
+}
+
+/// See [`Extras::typed_name`].
+#[derive(Debug)]
+pub(super) struct TypedName {
+    pub name: Box<[u8]>,
+    /// As [`LiveSession::name_hash`].
+    pub hash: AtomicU32,
 }
 
 /// A client that is logged in.
@@ -299,8 +310,18 @@ impl LiveSession {
         let differs = |name: &&[u8]| !self.about.follows_rules && **name != *self.about.user;
         let command = extras.command.map(kept);
         let mailbox = extras.mailbox.filter(differs).map(Box::from);
-        if command.is_some() || mailbox.is_some() {
-            self.extras = Some(Box::new(KeptExtras { command, mailbox }));
+        let typed = extras.typed_name.map(|name| {
+            Box::new(TypedName {
+                name: name.into(),
+                hash: AtomicU32::new(self.about.hash.0),
+            })
+        });
+        if command.is_some() || mailbox.is_some() || typed.is_some() {
+            self.extras = Some(Box::new(KeptExtras {
+                command,
+                mailbox,
+                typed,
+            }));
         }
         self
     }
@@ -313,6 +334,20 @@ impl LiveSession {
     /// See [`Extras::mailbox`].
     pub(crate) fn kept_mailbox(&self) -> Option<&[u8]> {
         self.extras.as_ref()?.mailbox.as_deref()
+    }
+
+    pub(super) fn typed(&self) -> Option<&TypedName> {
+        self.extras.as_ref()?.typed.as_deref()
+    }
+
+    /// See [`Extras::typed_name`].
+    pub(crate) fn typed_name(&self) -> Option<&[u8]> {
+        Some(&self.typed()?.name)
+    }
+
+    /// The names by which an operator finds the session: its user's, and then the typed one if that differs.
+    pub(crate) fn login_names(&self) -> impl Iterator<Item = &[u8]> {
+        std::iter::once(&*self.about.user).chain(self.typed_name())
     }
 
     /// The name by which its user is placed. Empty: it is not known.

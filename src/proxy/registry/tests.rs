@@ -2,7 +2,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use homing_core::UserHash;
-use homing_core::registry::EndSessions;
+use homing_core::registry::{EndSessions, UserActivity};
 use homing_core::ring::Kick;
 use homing_core::user_hash::Template;
 use homing_mail::Protocol;
@@ -312,7 +312,11 @@ fn purge(registry: &Arc<Registry>, user: &str) -> Option<SessionGuard> {
     registry.enter_task(
         owner(1, 4),
         about,
-        Extras { command, mailbox },
+        Extras {
+            command,
+            mailbox,
+            typed_name: None,
+        },
         "SID",
         clock::mono(),
     )
@@ -385,7 +389,14 @@ fn sessions_end_gracefully_and_once_by_the_full_name_of_their_mailbox() {
             ..at_tag(user, "old")
         };
         let (command, mailbox) = (None, Some(mailbox.as_bytes()));
-        (about, Extras { command, mailbox })
+        (
+            about,
+            Extras {
+                command,
+                mailbox,
+                typed_name: None,
+            },
+        )
     };
     let unplaced = |is_relayed| SessionInfo {
         tag: None,
@@ -424,6 +435,44 @@ fn sessions_end_gracefully_and_once_by_the_full_name_of_their_mailbox() {
         registry.count_sessions(EndSessions::Suspended(b"nobody")),
         1
     );
+}
+
+#[test]
+fn a_typed_name_finds_its_session_by_new_rules_and_passes_a_graceful_kick_on() {
+    let (registry, kicks) = with_threads();
+    let extras = Extras {
+        typed_name: Some(b"Alias+x"),
+        ..Extras::default()
+    };
+    let session = registry.enter_with(owner(0, 0), at_tag("ann", ""), extras, "SID", Mono(5));
+    assert_eq!(registry.sessions.of_name(b"alias+x").len(), 1);
+    assert_eq!(registry.sessions.of_name(b"alias").len(), 0);
+    let rules = Rules {
+        detail_delimiters: "+".into(),
+        ..Rules::default()
+    };
+    registry.sessions.set_name_rules(rules, &template());
+    assert_eq!(
+        registry.count_sessions(EndSessions::AccountSuspended(b"alias")),
+        1
+    );
+    assert_eq!(registry.count_sessions(EndSessions::Suspended(b"alias")), 0);
+
+    let (name, now) = (UserHash(hash("alias")), clock::mono());
+    registry
+        .quiet
+        .lock()
+        .mark_if_quiet(name, UserActivity::default(), QuietTest::Silence, now);
+    for is_graceful in [true, false] {
+        registry.end_sessions(EndSessions::Kicked(b"alias"));
+        assert_eq!(
+            Vec::from_iter(kicks().iter().map(|kick| kick.1.is_graceful)),
+            [is_graceful]
+        );
+    }
+    let left = Arc::downgrade(&session.share());
+    drop(session);
+    assert_eq!(left.strong_count(), 0, "an index still has the session");
 }
 
 #[test]

@@ -86,6 +86,7 @@ impl Relay {
         );
         let failure = Failure {
             user: String::from_utf8_lossy(&about.user).into_owned(),
+            typed_name: None,
             tag: String::from_utf8_lossy(about.tag.as_deref().unwrap_or_default()).into_owned(),
             reason: Reason::Backend(Trouble::Other),
             why: "421 right after the login: check the backend's submission relay".to_owned(),

@@ -218,6 +218,7 @@ impl Client {
         let extras = Extras {
             command: hold.wanted.command.as_deref(),
             mailbox: Some(&mailbox),
+            typed_name: None,
         };
         let session = self
             .session(about, key, extras, env)
@@ -490,6 +491,7 @@ impl Client {
         if level != Level::Info && HoldRules::of(&self.service).lists_failures {
             let failure = Failure {
                 user: String::from_utf8_lossy(&hold.wanted.user).into_owned(),
+                typed_name: None,
                 tag: String::from_utf8_lossy(hold.tag()).into_owned(),
                 reason: hold.failure_reason(&self.service.names, env.placement),
                 why: words.to_owned(),

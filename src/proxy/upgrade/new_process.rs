@@ -64,6 +64,8 @@ pub(crate) struct PredecessorSessions {
     /// What is known already of sessions that are still to come.
     homes: BTreeMap<u64, BackendSource>,
     mailboxes: BTreeMap<u64, Vec<u8>>,
+    /// The typed login names of sessions that are still to be listed.
+    typed_names: BTreeMap<u64, Vec<u8>>,
     questions: Vec<OpenQuestion>,
     services: BTreeMap<Protocol, Arc<Service>>,
     /// Portions that have come. The mail threads get them in turn.
@@ -94,6 +96,7 @@ impl PredecessorSessions {
             logins: BTreeMap::new(),
             homes: BTreeMap::new(),
             mailboxes: BTreeMap::new(),
+            typed_names: BTreeMap::new(),
             questions: Vec::new(),
             services: BTreeMap::new(),
             portions: 0,
@@ -247,6 +250,10 @@ impl PredecessorSessions {
                 let named: Vec<(u64, Vec<u8>)> = decode(frame.kind, &frame.payload)?;
                 self.mailboxes.extend(named);
             }
+            Kind::TypedNames => {
+                let named: Vec<(u64, Vec<u8>)> = decode(frame.kind, &frame.payload)?;
+                self.typed_names.extend(named);
+            }
             Kind::Question => {
                 let (serial, place) = decode(frame.kind, &frame.payload)?;
                 let question = MailboxQuestion {
@@ -377,6 +384,7 @@ impl PredecessorSessions {
     fn enter(&mut self, session: MailSession) {
         let hash = UserHash(session.hash);
         let mailbox = self.mailbox(&session);
+        let typed_name = self.typed_names.remove(&session.number);
         let usual = BackendSource {
             tag: Some(Vec::new()),
             is_relayed: false,
@@ -420,14 +428,12 @@ impl PredecessorSessions {
             }
             return;
         }
-        let mailbox = mailbox.as_deref();
-        let entered = registry.enter_with(
-            owner,
-            about,
-            Extras { command, mailbox },
-            &session.id,
-            since,
-        );
+        let extras = Extras {
+            command,
+            mailbox: mailbox.as_deref(),
+            typed_name: typed_name.as_deref(),
+        };
+        let entered = registry.enter_with(owner, about, extras, &session.id, since);
         entered.touch(Mono(session.active), session.bytes.0, session.bytes.1);
         let listed = PredecessorSession {
             key,

@@ -252,6 +252,13 @@ impl SessionTransfer {
             if channel.peer.has(Feature::Mailboxes) && !mailboxes.is_empty() {
                 channel.send(Kind::Mailboxes, &encode(&mailboxes), &[])?;
             }
+            let renamed = new
+                .iter()
+                .filter_map(|live| Some((live.position.number, live.typed_name()?)));
+            let typed_names = Vec::from_iter(renamed);
+            if channel.peer.has(Feature::TypedNames) && !typed_names.is_empty() {
+                channel.send(Kind::TypedNames, &encode(&typed_names), &[])?;
+            }
             let (homes, new) = frames(&new);
             // An older process does not know this frame, nor the setting without which there is none.
             if !homes.is_empty() {

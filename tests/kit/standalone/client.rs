@@ -126,6 +126,13 @@ impl Client {
         }
     }
 
+    /// Whether an IMAP session still gets the response to a command.
+    pub fn is_answered(&mut self) -> bool {
+        let mut line = String::new();
+        let sent = self.stream.get_mut().write_all(b"alive NOOP\r\n");
+        sent.and_then(|()| self.stream.read_line(&mut line)).is_ok() && line.starts_with("alive OK")
+    }
+
     /// Sends a line, and reads one.
     pub fn say(&mut self, line: &str) -> String {
         write!(self.stream.get_mut(), "{line}\r\n").expect("the connection is open");

@@ -11,3 +11,4 @@ pub mod read_tokens;
 pub mod reload_warnings;
 pub mod status;
 pub mod trace;
+pub mod user_names;

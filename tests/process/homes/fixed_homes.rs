@@ -456,6 +456,7 @@ fn names_of_an_auth_service_stay_exact_through_an_upgrade_and_with_one_hash_for_
     let mut homes = Homes::with_file("@x old\n", |site, old| {
         let users = [
             ("alias@x", "destuser=ann@x".to_owned()),
+            ("stolen@x", "destuser=ann@x".to_owned()),
             ("ben@x", String::new()),
             ("cy@x", String::new()),
             ("gold@y", "director_tag=new".to_owned()),
@@ -468,6 +469,7 @@ fn names_of_an_auth_service_stay_exact_through_an_upgrade_and_with_one_hash_for_
     });
     let [mut alias, mut ben, mut named] =
         ["alias@x", "ben@x", "named@y"].map(|it| homes.log_in(it, OLD));
+    let mut stolen = homes.log_in("stolen@x", OLD);
     let mut gold = homes.log_in("gold@y", NEW);
     let mut homeless = Client::connect(homes.address(1143)).0;
     homeless.send_raw(b"a LOGIN homeless@y secret\r\n");
@@ -479,7 +481,14 @@ fn names_of_an_auth_service_stay_exact_through_an_upgrade_and_with_one_hash_for_
     fs::write(homes.line.site.path("users"), "@x old\ncy@x new\n").unwrap();
     let old = homes.line.succeed();
 
-    homes.expect(&["suspend", "alias@x"], 0, &[]);
+    homes.expect(&["suspend", "stolen@x"], 0, &["the mailbox ann@x"]);
+    assert!(stolen.is_cut_off());
+    assert!(
+        homes
+            .try_login("stolen@x")
+            .1
+            .starts_with("a NO [UNAVAILABLE]")
+    );
     assert_alive(&mut alias);
     for (user, client) in [
         ("ann@x", &mut alias),

@@ -27,11 +27,19 @@ pub const SASL_ERROR: &str = "eyJzdGF0dXMiOiJpbnZhbGlkX3Rva2VuIn0=";
 #[derive(Clone, Default)]
 pub struct Server {
     pub asked: Arc<Mutex<Vec<String>>>,
-    /// The backend of the user `fixed`.
+    /// The backend of the users whose names begin with `fixed`.
     place: Arc<Mutex<Option<SocketAddr>>>,
 }
 
 impl Server {
+    /// A server that names this backend for the users whose names begin with `fixed`.
+    pub fn naming(backend: SocketAddr) -> Server {
+        Server {
+            place: Arc::new(Mutex::new(Some(backend))),
+            ..Server::default()
+        }
+    }
+
     fn serve(&self, stream: Box<dyn Stream + Send>) {
         let server = self.clone();
         thread::spawn(move || {
@@ -58,10 +66,10 @@ impl Server {
         let decision = match (header("Auth-User"), header("Auth-Pass")) {
             (Some("silent"), _) => return String::new(),
             (Some("last"), _) => "Auth-Status: No more\r\n".to_owned(),
-            (Some("alias"), _) => {
+            (Some(user), _) if user.to_lowercase().starts_with("alias") => {
                 "Auth-Status: OK\r\nAuth-User: ann\r\nAuth-Pass: secret\r\n".to_owned()
             }
-            (Some("fixed"), _) => {
+            (Some(user), _) if user.starts_with("fixed") => {
                 let place = self.place.lock().expect("it is known");
                 let (ip, port) = (place.ip(), place.port());
                 format!("Auth-Status: OK\r\nAuth-Server: {ip}\r\nAuth-Port: {port}\r\n")

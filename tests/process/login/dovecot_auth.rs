@@ -37,7 +37,7 @@ pub fn start(path: &Path) -> Receiver<UnixStream> {
 }
 
 /// A proxy that runs already must not find the socket before it has its mode.
-fn listen(path: &Path) -> UnixListener {
+pub fn listen(path: &Path) -> UnixListener {
     let new = path.with_extension("new");
     let listener = UnixListener::bind(&new).unwrap();
     std::fs::set_permissions(&new, PermissionsExt::from_mode(0o777)).unwrap();

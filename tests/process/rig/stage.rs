@@ -8,6 +8,7 @@ use std::thread::JoinHandle;
 
 use serde_json::Value;
 
+use homing_kit::http_client::{Answer, At, Request};
 use homing_kit::imap_backend::{Backend, OFFER};
 use homing_kit::networks::Network;
 use homing_kit::standalone::client::Client;
@@ -106,6 +107,12 @@ pub fn http(site: &Site, path: &str) -> String {
     let (head, body) = text.split_once("\r\n\r\n").unwrap();
     assert!(head.starts_with("HTTP/1.1 200"), "{text}");
     body.to_owned()
+}
+
+/// Sends a request to the API on the HTTP socket. `path` is what follows `/api/v1`.
+pub fn request(site: &Site, method: &str, path: &str, body: &str) -> Answer {
+    let request = Request::new(method, &format!("/api/v1{path}"));
+    request.body(body).send(&At::Unix(site.path("http")))
 }
 
 /// The sum of a metric's samples, over all their labels.

@@ -1,7 +1,8 @@
 //! What operators are told about sessions that a command was to end.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
+use super::output::safe;
 use crate::operator::connection::client::Client;
 use crate::operator::failure::{Code, Failure};
 use crate::print::is_for_people;
@@ -58,6 +59,28 @@ pub(crate) fn name_unconfirmed(proxies: Option<&[String]>) {
         eprintln!(
             "not confirmed by {}: sessions may go on there; see `homing proxy list`",
             proxies.join(", ")
+        );
+    }
+}
+
+/// Warns of `count` sessions that a command for one name has left alone, although they have its user hash.
+pub(crate) fn name_same_hash(user: &str, count: Option<u64>) {
+    if let Some(count @ 1..) = count {
+        eprintln!(
+            "{}: no session has exactly this name, but {count} of the same user hash go on: write the name as the \
+             login processes know it, usually in small letters",
+            safe(user)
+        );
+    }
+}
+
+/// Names the mailboxes that the auth service has chosen for a login name. `rest`: what the command has left undone there.
+pub(crate) fn name_mailboxes(user: &str, mailboxes: &BTreeSet<String>, rest: &str) {
+    for mailbox in mailboxes {
+        eprintln!(
+            "{}: the auth service gives this name the mailbox {}, {rest}: repeat the command for that mailbox",
+            safe(user),
+            safe(mailbox)
         );
     }
 }

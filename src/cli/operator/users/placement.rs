@@ -290,6 +290,8 @@ pub(crate) fn move_user(
         )));
     }
     judge(backend, &moved.ended.reply, Code::NotFound)?;
+    warn_if_down(&moved);
+    sessions::name_mailboxes(&moved.user, &moved.mailboxes, "which has not moved");
     if !common.json {
         let Moved { from, to, .. } = &moved;
         let fate = sessions::text(&moved.ended);
@@ -321,6 +323,7 @@ pub(crate) fn plan_move(common: &AdminOptions, user: &str, host: &str) -> Done {
         Response::Text(refusal) => return Err(Failure::temporary(output::safe(&refusal))),
         _ => return Err(unknown()),
     }
+    warn_if_down(&moved);
     let to = moved.to;
     match moved.from {
         from if common.json => {
@@ -333,6 +336,16 @@ pub(crate) fn plan_move(common: &AdminOptions, user: &str, host: &str) -> Done {
         )),
     }?;
     Ok(Outcome::default())
+}
+
+fn warn_if_down(moved: &Moved) {
+    if moved.is_down {
+        eprintln!(
+            "{} is down, so the user's logins and deliveries may fail there: see `homing backend list`, or move the user \
+             to another backend",
+            moved.to
+        );
+    }
 }
 
 /// Says which sessions of a user a move leaves alone, and why.
@@ -370,12 +383,12 @@ pub(crate) fn kick(common: &AdminOptions, request: &KickUser) -> Done {
         let text = ended.reply.text();
         return Err(Failure::temporary(format!("{user}: {text}")));
     }
-    if let Some(count @ 1..) = kicked.sessions_of_other_names {
-        eprintln!(
-            "{user}: no session has exactly this name, but {count} of the same user hash go on: write the name as \
-             the login processes know it, usually in small letters"
-        );
-    }
+    sessions::name_same_hash(user, kicked.sessions_of_other_names);
+    sessions::name_mailboxes(
+        user,
+        &kicked.mailboxes,
+        "whose sessions under other names go on",
+    );
     if !common.json && ended.sessions_ended.is_some() {
         output::print(&format!("{user}: kicked{}\n", sessions::text(ended)))?;
         sessions::name_counted(&mut client, ended);

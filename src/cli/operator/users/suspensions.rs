@@ -8,6 +8,7 @@ use super::migrate;
 use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table, safe};
+use crate::operator::display::sessions;
 use crate::operator::failure::{Failure, Outcome};
 use crate::operator::options::values;
 use crate::operator::{Done, connect};
@@ -72,7 +73,12 @@ pub(crate) fn suspend(args: &SuspendArgs) -> Done {
         why: operators_reason(args.why.as_deref().unwrap_or_default()),
         timeout: args.timeout.get(),
     })?;
-    let changed = changed.map_err(refusal)?;
+    let mut changed = changed.map_err(refusal)?;
+    // An older daemon that runs the operation sends no list.
+    let asked = || vec![client.place().to_string()];
+    let older = changed.open.older_proxies.take().unwrap_or_else(asked);
+    changed.open.older_proxies = (!older.is_empty()).then_some(older);
+    name_left_open(&changed);
     tell(&args.common, &changed, "suspended")?;
     match changed.unconfirmed.is_empty() {
         true => Ok(Outcome::default()),
@@ -80,6 +86,31 @@ pub(crate) fn suspend(args: &SuspendArgs) -> Done {
             "{} stays suspended, but the mailbox may still be in use: repeat the command, or run `homing user resume`",
             safe(&changed.user)
         ))),
+    }
+}
+
+/// Warns of the ways to the mailbox that the suspension does not close.
+fn name_left_open(changed: &SuspensionChanged) {
+    let (user, open) = (&changed.user, &changed.open);
+    sessions::name_mailboxes(
+        user,
+        &open.mailboxes,
+        "which stays open under its other names",
+    );
+    sessions::name_same_hash(user, open.sessions_of_other_names);
+    for name in &open.other_names {
+        eprintln!(
+            "{}: suspend {} too if it opens the same mailbox",
+            safe(user),
+            safe(name)
+        );
+    }
+    for proxy in open.older_proxies.iter().flatten() {
+        eprintln!(
+            "proxy {} is an older Homing: there the user can still send mail by a listener with its own backends, and \
+             log in by a name that the auth service replaces. Upgrade it, or change the user's password",
+            safe(proxy)
+        );
     }
 }
 

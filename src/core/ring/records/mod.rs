@@ -114,15 +114,12 @@ impl RecordKeeper {
         }
         // First the snapshot, then the sessions: either a login sees the suspension, or this sees its session.
         let snapshot = tier.fresh(table);
-        let is_suspended = |mailbox: &[u8]| {
-            snapshot
-                .records
-                .get(RecordKind::Suspension, mailbox)
-                .is_some()
-        };
+        let suspension = |mailbox: &[u8]| snapshot.records.get(RecordKind::Suspension, mailbox);
         for mailbox in std::mem::take(&mut self.newly_suspended) {
-            if is_suspended(&mailbox) {
-                table.proxy().end_sessions(EndSessions::Suspended(&mailbox));
+            if let Some(record) = suspension(&mailbox) {
+                table
+                    .proxy()
+                    .end_sessions(EndSessions::of_suspension(&mailbox, record));
                 tier.begin_kick(Kick::AtDovecot(mailbox.clone()));
                 let at = now + SECOND_KICK;
                 self.second_kicks.push_back(SecondKick { at, mailbox });
@@ -130,15 +127,17 @@ impl RecordKeeper {
         }
         let due = self.second_kicks.partition_point(|kick| kick.at <= now);
         for kick in self.second_kicks.drain(..due) {
-            if is_suspended(&kick.mailbox) {
+            if suspension(&kick.mailbox).is_some() {
                 tier.begin_kick(Kick::AtDovecot(kick.mailbox));
             }
         }
         let timers = tier.mesh.timers_mut();
         if timers.start(Timer::SuspendedSessions, now) <= now {
             timers.set(Timer::SuspendedSessions, now + SEARCH_INTERVAL);
-            for (mailbox, _) in snapshot.records.all(RecordKind::Suspension) {
-                table.proxy().end_sessions(EndSessions::Suspended(mailbox));
+            for (mailbox, record) in snapshot.records.all(RecordKind::Suspension) {
+                table
+                    .proxy()
+                    .end_sessions(EndSessions::of_suspension(mailbox, record));
             }
         }
     }

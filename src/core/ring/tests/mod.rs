@@ -198,7 +198,7 @@ impl LocalProxy for Users {
 
     fn count_sessions(&self, request: EndSessions<'_>) -> usize {
         match (request, &self.homes.session) {
-            (EndSessions::Suspended(_), Some(_)) => 1,
+            (EndSessions::Suspended(_) | EndSessions::AccountSuspended(_), Some(_)) => 1,
             (EndSessions::NewHome { tag, .. }, Some((own, _))) if own.as_bytes() != tag => 1,
             _ => 0,
         }
