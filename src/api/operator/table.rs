@@ -37,6 +37,9 @@ macro_rules! operations {
             }
         }
 
+        /// The name of each operation, with the names of its routes.
+        pub static OPERATIONS: &[(&str, &[&str])] = &[$((stringify!($name), &[$(stringify!($route)),*]),)*];
+
         /// The routes of all operations.
         pub static OPERATION_ROUTES: &[(Route, ReadOperation)] = &[$($((
             Route::new(stringify!($route), Method::$method, $path, $about, Answers::Json(schema::<$document>))

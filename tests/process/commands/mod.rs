@@ -2,6 +2,9 @@
 
 pub mod admin_socket;
 pub mod broken_config;
+pub mod changes;
+pub mod closed_users;
+pub mod effects;
 pub mod escapes;
 pub mod events;
 pub mod feedback;

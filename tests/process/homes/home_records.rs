@@ -267,6 +267,9 @@ fn records_are_exported_into_the_map_and_pruned() {
         assert_eq!(tier.home(user), Some(NEW));
     }
     assert_eq!(tier.home("dan@x"), Some(OLD));
+    // No record is left to win over the map.
+    tier.set_maps("@x old\n");
+    assert_eq!(tier.home("ann@x"), Some(OLD));
 }
 
 #[test]
