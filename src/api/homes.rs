@@ -91,8 +91,8 @@ pub struct ProxyHomes {
     pub has_state_path: bool,
     /// Whether it has listeners for mail clients or for Dovecot. A witness has none.
     pub serves_users: bool,
-    /// Whether an operator's suspension also closes typed login names and listeners with their own backends there. False:
-    /// it is an older Homing.
+    /// Whether an operator's suspension also closes typed login names and listeners with their own backends there.
+    /// False: it is an older Homing.
     #[serde(default)]
     pub suspends_accounts: bool,
     /// The proxy's `user_map`; null: it has none.

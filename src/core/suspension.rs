@@ -12,8 +12,8 @@ pub fn reason_and_operator(record: &Record) -> (&str, &str) {
     split_operator(&record.text)
 }
 
-/// Whether an operator has made a suspension. It then closes the account: also the logins with this name that open another
-/// mailbox, or none. Homing's own suspensions only keep the files of one mailbox unchanged.
+/// Whether an operator has made a suspension. It then closes the account: also the logins with this name that open
+/// another mailbox, or none. Homing's own suspensions only keep the files of one mailbox unchanged.
 pub fn closes_account(record: &Record) -> bool {
     !is_own_reason(reason_and_operator(record).0)
 }

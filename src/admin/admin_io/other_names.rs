@@ -14,8 +14,8 @@ use homing_mail::name::home_key;
 /// Most names in a list. They go into one warning, and a mailbox has few.
 const MAX_NAMES: usize = 5;
 
-/// The mailboxes of another name that the auth service has chosen for a login name. Only the name's sessions and its last
-/// failed logins show them: the service cannot be asked without a password.
+/// The mailboxes of another name that the auth service has chosen for a login name. Only the name's sessions and its
+/// last failed logins show them: the service cannot be asked without a password.
 pub(super) fn mailboxes(daemon: &DaemonHandles, name: &[u8]) -> Vec<String> {
     let registry = &daemon.mail.registry;
     let Some(rules) = registry.names() else {
@@ -35,8 +35,8 @@ pub(super) fn mailboxes(daemon: &DaemonHandles, name: &[u8]) -> Vec<String> {
     first_names(found.iter().map(Vec::as_slice))
 }
 
-/// The logins that have the user hash of a mailbox, and that an operator's suspension of it does not end. `None`: the hash
-/// does not tell the users of a domain apart, so it says nothing about the mailbox.
+/// The logins that have the user hash of a mailbox, and that an operator's suspension of it does not end. `None`: the
+/// hash does not tell the users of a domain apart, so it says nothing about the mailbox.
 pub(super) fn of_same_hash(
     daemon: &DaemonHandles,
     mailbox: &[u8],

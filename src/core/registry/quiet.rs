@@ -83,9 +83,9 @@ impl QuietUsers {
         self.awaiting_kick.get(user, now).is_some()
     }
 
-    /// The kick of a login name has come, and has found sessions of `users`. The ring has tested the hash of the `name`,
-    /// which differs from theirs if an auth service has named the mailbox. They take over its mark, so that their open
-    /// commands finish.
+    /// The kick of a login name has come, and has found sessions of `users`. The ring has tested the hash of the
+    /// `name`, which differs from theirs if an auth service has named the mailbox. They take over its mark, so that
+    /// their open commands finish.
     pub fn pass_mark(&mut self, name: UserHash, users: &[UserHash], now: Mono) {
         if users.is_empty() || !self.is_marked(name, now) {
             return;

@@ -6,7 +6,7 @@ use std::process::Command;
 use homing::api::http::routes::{Method, Route};
 use homing::api::requests::{OPERATION_ROUTES, OPERATIONS, REQUEST_ROUTES};
 
-/// The names of requests, and the test of their effect. An operation counts by its routes, or without any by its own name.
+/// The names of requests, and the test of their effect. An operation counts by its routes, if it has any.
 const EFFECTS: &[(&str, &str)] = &[
     // Users.
     (

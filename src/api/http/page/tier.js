@@ -129,7 +129,8 @@ function showConsumers() {
   }[byId("top-measure").value];
   const show = (id, consumers, nameOf) => {
     const heaviest = [...consumers].sort((a, b) => weight(b) - weight(a)).slice(0, ROWS_SHOWN);
-    settle(byId(id), ...heaviest.map((it) => element("tr", {}, element("td", {}, nameOf(it.network ?? it.name)), ...trafficCells(it))));
+    const nameCell = (it) => element("td", {}, nameOf(it.network ?? it.name));
+    settle(byId(id), ...heaviest.map((it) => element("tr", {}, nameCell(it), ...trafficCells(it))));
   };
   show("top-users", tier.users, (textContent) => element("button", { type: "button", textContent }));
   show("top-clients", tier.clients, (address) => address);

@@ -74,7 +74,7 @@ pub(crate) fn name_same_hash(user: &str, count: Option<u64>) {
     }
 }
 
-/// Names the mailboxes that the auth service has chosen for a login name. `rest`: what the command has left undone there.
+/// Names the mailboxes that the auth service has chosen for a login name. `rest`: what the command has left undone.
 pub(crate) fn name_mailboxes(user: &str, mailboxes: &BTreeSet<String>, rest: &str) {
     for mailbox in mailboxes {
         eprintln!(

@@ -341,8 +341,8 @@ pub(crate) fn plan_move(common: &AdminOptions, user: &str, host: &str) -> Done {
 fn warn_if_down(moved: &Moved) {
     if moved.is_down {
         eprintln!(
-            "{} is down, so the user's logins and deliveries may fail there: see `homing backend list`, or move the user \
-             to another backend",
+            "{} is down, so the user's logins and deliveries may fail there: see `homing backend list`, or move the \
+             user to another backend",
             moved.to
         );
     }
