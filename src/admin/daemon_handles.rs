@@ -87,6 +87,7 @@ impl DaemonHandles {
             gives_notes: true,
             reads_invocations: true,
             paces: true,
+            flushes_ranges: true,
             health_floor: Some(self.user_table.config().load().health_floor),
             is_mail_only: serves_only_mail(&self.user_table.config().load()),
             has_homes: !self.user_table.homes.is_idle(&self.user_table.snapshot()),

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::requests::{AnyOperation, ApiRequest};
 use homing_core::ring::MAX_RATE;
-use homing_wire::admin::{Command, User, Weight};
+use homing_wire::admin::{Command, RangeEnd, User, Weight};
 use homing_wire::audit::{Invocation, LoggedCommand, logged_argument};
 use homing_wire::identity::BackendId;
 use homing_wire::name_text::host_text;
@@ -51,6 +51,11 @@ fn action_text(action: &Command, within: Option<u32>) -> Option<String> {
         Command::HostUp(backend) => on_backend("enable", backend),
         Command::HostDown(backend) => on_backend("disable", backend),
         Command::HostRemove(backend) => on_backend("remove", backend),
+        Command::HostResetUsers {
+            backend: Some(first),
+            last: RangeEnd(Some(last)),
+            ..
+        } => format!("backend disable {first}-{last}"),
         Command::HostResetUsers { backend, .. } => {
             format!("backend rebalance{} {pace}", optional(backend))
         }

@@ -48,11 +48,18 @@ impl Context {
             Command::HostFlush(None) => return Some(Request::ForgetAll),
             Command::HostResetUsers {
                 backend,
+                last,
                 max_parallel,
                 ..
             } => {
                 let max = max_parallel.map(|max| max.get() as usize);
-                return Some(Request::ResetUsers { backend, max });
+                return Some(match backend.zip(last.0) {
+                    Some((first, last)) => Request::ResetRange {
+                        backends: first..=last,
+                        max,
+                    },
+                    None => Request::ResetUsers { backend, max },
+                });
             }
             Command::DirectorAdd { ip, port } => TierCommand::AddProxy(proxy(ip, port)),
             Command::DirectorRemove { ip, port: None } => TierCommand::RemoveProxyAt(ip),

@@ -31,6 +31,8 @@ pub struct Features {
     /// The daemon knows paced and deferred drains, the rate of a flush, and
     /// [`ShowMoveRates`](crate::move_rates::ShowMoveRates).
     pub paces: bool,
+    /// `HOST-RESET-USERS` may name a range of backends.
+    pub flushes_ranges: bool,
     /// The daemon's `health_floor`.
     pub health_floor: Option<u32>,
     /// The daemon serves mail clients, and has no listener for Dovecot's processes.

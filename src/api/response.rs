@@ -192,6 +192,11 @@ fn read_line(command: &Command, line: &[u8]) -> Response {
 }
 
 impl Response {
+    /// The response to a command that has passed this check, or has failed it.
+    pub fn of_check(result: Result<(), CommandError>) -> Response {
+        Response::from(&Answer::from(result.map_err(RequestError::Command)))
+    }
+
     /// Whether the command goes on, though the caller no longer waits for it.
     pub fn is_under_way(&self) -> bool {
         match self {

@@ -15,6 +15,7 @@ use crate::verdict::{TierEvidence, UnknownProxy};
 use homing_core::wording::Wording;
 use homing_core::{Mono, Wall};
 use homing_wire::admin::{FailureRow, MailSessionRow};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::{AnswerPart, MemberId};
 use homing_wire::traffic::DeliveryRow;
 
@@ -54,6 +55,11 @@ pub struct RingReport {
     /// The mailboxes of another name that the auth service has chosen for the named user. Absent if none is known.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub mailboxes: BTreeSet<String>,
+    /// Backends that the auth service has named, with their numbers of such sessions. Each proxy adds its own.
+    /// Only a question with the limit 0 gets this, and not from older proxies.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(skip)]
+    pub fixed: Vec<(BackendId, u64)>,
 }
 
 /// A session at some proxy.
@@ -185,6 +191,7 @@ impl RingReport {
             unanswered: Vec::new(),
             serves_dovecot: false,
             mailboxes: BTreeSet::new(),
+            fixed: Vec::new(),
         }
     }
 }
@@ -316,6 +323,7 @@ impl Answers {
             all.deliveries.extend(report.deliveries);
             all.mailboxes.extend(report.mailboxes);
             all.serves_dovecot |= report.serves_dovecot;
+            all.fixed.extend(report.fixed);
             if !report.truncated.is_empty() {
                 all.truncated.push(proxy.to_string());
             }

@@ -140,9 +140,9 @@ impl RecentCommands {
             Command::UserKick { ref user, .. } => {
                 remember(Subject::Kick(hash_of(user)), soon, Wall(0))
             }
-            Command::HostResetUsers { backend: only, .. } | Command::HostFlush(only) => {
+            Command::HostResetUsers { .. } | Command::HostFlush(_) => {
                 let all = snapshot.backends.iter().flatten();
-                for backend in all.filter(|backend| only.is_none_or(|id| id == backend.id)) {
+                for backend in all.filter(|backend| action.flushes(backend.id)) {
                     remember(Subject::Flush(backend.id), late, backend.shown.ordered);
                 }
             }

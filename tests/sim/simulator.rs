@@ -10,6 +10,7 @@ mod bugs;
 mod check;
 mod claims;
 mod clients;
+mod closing;
 mod commands;
 mod cores;
 mod cut_link;

@@ -1,6 +1,6 @@
 //! This proxy's answers to queries that go to the whole ring, its own among them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 
@@ -104,7 +104,13 @@ fn sessions_report(setup: &Setup, request: &RingSessions, me: MemberId) -> RingR
     let limit = request.limit.unwrap_or(MAX_SESSIONS).min(MAX_SESSIONS);
     let user = request.user.as_deref().filter(|name| !name.is_empty());
     let sessions = oldest_sessions(setup, user, request.backend, limit);
-    let report = RingReport::of(me, sessions, limit, Vec::new(), Vec::new());
+    let report = RingReport {
+        fixed: match limit {
+            0 => count_fixed(setup, request.backend),
+            _ => Vec::new(),
+        },
+        ..RingReport::of(me, sessions, limit, Vec::new(), Vec::new())
+    };
     with_remarks(report, setup, user)
 }
 
@@ -116,6 +122,16 @@ fn with_remarks(report: RingReport, setup: &Setup, user: Option<&str>) -> RingRe
         mailboxes: BTreeSet::from_iter(mailboxes.unwrap_or_default()),
         ..report
     }
+}
+
+/// For one backend or for all: how many sessions are there because the auth service has named it.
+fn count_fixed(setup: &Setup, backend: Option<BackendId>) -> Vec<(BackendId, u64)> {
+    let sessions = setup.daemon.mail.registry.sessions.at_backend(backend);
+    let mut counts = BTreeMap::new();
+    for session in sessions.iter().filter(|session| session.is_fixed()) {
+        *counts.entry(session.about.backend).or_default() += 1;
+    }
+    Vec::from_iter(counts)
 }
 
 fn failures_report(setup: &Setup, request: &RingWhy, me: MemberId) -> RingReport {

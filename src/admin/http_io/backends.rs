@@ -11,6 +11,7 @@ use homing_api::http::addresses::{cursor_address, explicit_name};
 use homing_api::http::documents as doc;
 use homing_api::http::problem::{Fault, Problem};
 use homing_api::operator::backends::{subject, valid_weight};
+use homing_api::operator::fixed_sessions::FixedSessions;
 use homing_api::operator::plan::PlanChange;
 use homing_api::operator::restore::{RestoreBackends, Restored};
 use homing_api::operator::{Conversation, Operation};
@@ -137,10 +138,17 @@ pub(super) async fn drain(call: Call) -> Answer {
     let backend = call.args.backend()?;
     let mut proxy = call.proxy().await?;
     let rows = proxy.rows::<DrainRow>(&Command::DrainList).await?;
-    let drain = Drain::of(backend, &rows, &proxy.hosts().await?, clock::real().0);
+    let mut drain = Drain::of(backend, &rows, &proxy.hosts().await?, clock::real().0);
     if drain.state.is_none() {
         let what = format!("{} is not being drained", drain.address);
         return Err(Problem::not_found(what));
+    }
+    if rows
+        .iter()
+        .any(|row| row.backend == backend && row.is_done())
+    {
+        let fixed = FixedSessions::count(&mut proxy, &[backend]).await;
+        drain.sessions_fixed = fixed.at(backend);
     }
     json(&drain)
 }

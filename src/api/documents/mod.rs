@@ -221,6 +221,10 @@ pub struct Drain {
     pub ends: Option<u64>,
     /// Users leave when their sessions are idle, and at this time at the latest; `null`: they do not wait.
     pub until: Option<u64>,
+    /// Sessions at all proxies that go on, because the auth service names their backend. Absent if none was found.
+    /// Counted only for a drain that is done, and not in a list of all drains.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sessions_fixed: Option<u64>,
 }
 
 impl Drain {
@@ -243,6 +247,7 @@ impl Drain {
             proxy: row.and_then(|it| it.proxy).map(|it| it.to_string()),
             ends: leaving.map(|(it, left)| now + left / u64::from(it.rate.max(1))),
             until: row.and_then(|it| it.until),
+            sessions_fixed: None,
         }
     }
 }

@@ -3,16 +3,18 @@
 use serde::{Deserialize, Serialize};
 
 use super::backends::{BackendChange, ChangeBackend, Done, warnings};
-use super::flush::{Flush, FlushOptions, FlushUsers};
+use super::flush::{Flush, FlushOptions, FlushUsers, flush_range};
 use super::{Conversation, Operation};
 use crate::Response;
+use homing_wire::admin::Host;
 use homing_wire::identity::BackendId;
 
-/// Takes backends down, and then flushes them. All go down first, so that no user moves from one to another.
+/// Takes backends down, and then flushes them. All go down first, so that no user moves from one to another. A range
+/// gets one flush, so that no user waits for the turn of its backend, and all move even if the operator hangs up.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DisableBackends {
-    /// One backend, or one for each address of a host.
+    /// One backend, one for each address of a host, or those of a range.
     pub backends: Vec<BackendId>,
     /// Makes a remark for each backend that has gone down.
     pub verbose: bool,
@@ -36,8 +38,18 @@ impl Operation for DisableBackends {
         for done in replies.iter().filter(|_| self.verbose) {
             proxy.remark(&format!("{}: down", done.address));
         }
+        let listed = proxy.hosts().await?;
+        let has_ranges = proxy.features()?.flushes_ranges;
+        let are_neighbours = |first: &BackendId, next: &BackendId| {
+            let is_between = |row: &Host| *first < row.id && row.id < *next;
+            has_ranges && first < next && !listed.iter().any(is_between)
+        };
         let mut flushes = Vec::new();
-        for &backend in &self.backends {
+        for range in Vec::from_iter(self.backends.chunk_by(are_neighbours)) {
+            let &[backend] = range else {
+                flushes.extend(flush_range(proxy, range, &listed).await?);
+                continue;
+            };
             let flush = FlushUsers {
                 backend: Some(backend),
                 options: FlushOptions::default(),

@@ -7,9 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use super::backends::BackendChange;
 use super::conversation::Conversation;
+use crate::Response;
 use crate::http::Problem;
-use homing_core::ring::MAX_RATE;
-use homing_wire::admin::Host;
+use homing_core::ring::{MAX_RATE, check_drain};
+use homing_wire::admin::{Host, Reply};
 use homing_wire::identity::BackendId;
 
 /// How fast users leave.
@@ -82,6 +83,18 @@ impl Pace {
         };
         Ok(self.rate_for(users.unwrap_or(0)))
     }
+}
+
+/// What a proxy with these backends would reply to a drain. `drained`: the backends that lose their weight before it.
+pub fn foresee_reply(backend: BackendId, backends: &[Host], drained: &[BackendId]) -> Response {
+    let Some(own) = backends.iter().find(|row| row.id == backend) else {
+        return Response::Status(Reply::NotFound);
+    };
+    let others = backends
+        .iter()
+        .filter(|row| row.tag == own.tag && row.id != backend)
+        .filter(|row| !row.down && row.weight > 0 && !drained.contains(&row.id));
+    Response::of_check(check_drain(backend, others.map(|row| (row.id, row.role))))
 }
 
 /// How many users a backend has; `None`: it is not in the list.

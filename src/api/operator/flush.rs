@@ -9,10 +9,12 @@ use super::Operation;
 use super::backends::subject;
 use super::conversation::Conversation;
 use super::drain::users_of;
-use super::sessions::{Ended, end_sessions};
+use super::fixed_sessions::FixedSessions;
+use super::sessions::{Ended, end_sessions, end_sessions_at};
 use crate::Response;
 use crate::http::{Arguments, Document, Problem};
-use homing_wire::admin::{Command, Host, Rate, Whose};
+use crate::in_service::takes_users;
+use homing_wire::admin::{Command, Host, RangeEnd, Rate, Whose};
 use homing_wire::identity::BackendId;
 
 /// Moves users to the backends that the hash ring gives them.
@@ -55,6 +57,9 @@ pub struct Flush {
     pub after: Vec<Host>,
     /// What the proxy said, and what has become of sessions.
     pub ended: Ended,
+    /// As [`Flushed::sessions_fixed`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sessions_fixed: Option<u64>,
 }
 
 /// The result of a flush of one backend or of all.
@@ -71,6 +76,10 @@ pub struct Flushed {
     /// Sessions that survive are of users who belong there, but for misplaced ones.
     #[serde(flatten)]
     pub ended: Ended,
+    /// Sessions at all proxies that go on, because the auth service names their backend. They count as survived too.
+    /// Absent if none was found. Those at a backend that is in service are not counted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sessions_fixed: Option<u64>,
 }
 
 impl Operation for FlushUsers {
@@ -82,23 +91,30 @@ impl Operation for FlushUsers {
             true => Command::HostFlush(backend),
             false => Command::HostResetUsers {
                 backend,
+                last: RangeEnd(None),
                 max_parallel: self.options.max_parallel,
                 rate: self.rate.map(Rate),
             },
         };
         let before = proxy.hosts().await?;
-        let whose = (self.counts && !self.options.force).then_some(Whose::Backend(backend));
+        let counts = self.counts && !self.options.force;
+        let whose = counts.then_some(Whose::Backend(backend));
         let ended = end_sessions(proxy, command, self.options.graceful, whose).await?;
-        let after = match ended.reply {
-            // The last words of a process that is being upgraded.
-            Response::Text(_) if ended.reply.is_under_way() => Vec::new(),
-            _ => proxy.hosts().await?,
-        };
-        Ok(Flush {
+        let mut flush = Flush {
             before,
-            after,
+            after: hosts_after(&ended, proxy).await?,
             ended,
-        })
+            sessions_fixed: None,
+        };
+        let is_emptied = |row: &&Host| Some(row.id) == backend && !takes_users(row);
+        if let Some(emptied) = flush.after.iter().find(is_emptied).map(|row| row.id)
+            && counts
+            && flush.ended.reply == Response::OK
+        {
+            let fixed = FixedSessions::count(proxy, &[emptied]).await;
+            flush.add_fixed(fixed.at(emptied));
+        }
+        Ok(flush)
     }
 
     fn document(&self, flush: Flush, _: &Arguments) -> Result<Document, Problem> {
@@ -132,7 +148,57 @@ impl FlushUsers {
     }
 }
 
+/// Empties backends that are down in one flush. They are sorted, and no other backend has an address between them.
+/// Returns the result for each.
+pub(super) async fn flush_range<C: Conversation>(
+    proxy: &mut C,
+    backends: &[BackendId],
+    before: &[Host],
+) -> Result<Vec<Flush>, C::Fault> {
+    let command = Command::HostResetUsers {
+        backend: backends.first().copied(),
+        last: RangeEnd(backends.last().copied()),
+        max_parallel: None,
+        rate: None,
+    };
+    let all = end_sessions_at(proxy, command, backends).await?;
+    let Some(first) = all.first() else {
+        return Ok(Vec::new());
+    };
+    let after = hosts_after(first, proxy).await?;
+    let fixed = match first.reply {
+        Response::OK => FixedSessions::count(proxy, backends).await,
+        _ => FixedSessions::default(),
+    };
+    let flushes = all.into_iter().zip(backends).map(|(ended, &backend)| {
+        let mut flush = Flush {
+            before: before.to_vec(),
+            after: after.clone(),
+            ended,
+            sessions_fixed: None,
+        };
+        flush.add_fixed(fixed.at(backend));
+        flush
+    });
+    Ok(flushes.collect())
+}
+
+async fn hosts_after<C: Conversation>(ended: &Ended, proxy: &mut C) -> Result<Vec<Host>, C::Fault> {
+    match ended.reply {
+        // The last words of a process that is being upgraded.
+        Response::Text(_) if ended.reply.is_under_way() => Ok(Vec::new()),
+        _ => proxy.hosts().await,
+    }
+}
+
 impl Flush {
+    fn add_fixed(&mut self, count: Option<u64>) {
+        self.sessions_fixed = count;
+        if let Some(count) = count {
+            *self.ended.sessions_survived.get_or_insert(0) += count;
+        }
+    }
+
     /// The effect on one backend, or on all together.
     fn of(&self, backend: Option<BackendId>) -> Flushed {
         let users = |rows: &[Host]| match backend {
@@ -144,6 +210,7 @@ impl Flush {
             users_before: users(&self.before),
             users_after: users(&self.after),
             ended: self.ended.clone(),
+            sessions_fixed: self.sessions_fixed,
         }
     }
 

@@ -11,6 +11,7 @@
 //! | `table` | the macro that declares operations and their routes |
 //! | [`sessions`] | sessions that a command ends |
 //! | `remote_sessions` | a user's sessions that end at other proxies |
+//! | [`fixed_sessions`] | sessions that stay at a backend, because the auth service names it |
 //! | [`backends`] | changes of one backend |
 //! | [`places`] | where a user is |
 //! | [`users`] | moves and kicks |
@@ -39,6 +40,7 @@ pub mod backends;
 pub mod conversation;
 pub mod disable;
 pub mod drain;
+pub mod fixed_sessions;
 pub mod flush;
 pub mod homes;
 pub mod places;

@@ -111,6 +111,51 @@ pub(super) async fn end_sessions<C: Conversation>(
         return Ok(ended);
     }
     ended.unconfirmed_proxies = unconfirmed(proxy).await?;
+    count_ended(&mut ended, before, proxy).await?;
+    Ok(ended)
+}
+
+/// Sends one command that ends all sessions at several backends, and says for each what has become of them.
+pub(super) async fn end_sessions_at<C: Conversation>(
+    proxy: &mut C,
+    command: Command,
+    backends: &[BackendId],
+) -> Result<Vec<Ended>, C::Fault> {
+    let question = |backend| Command::Sessions(Whose::Backend(Some(backend)));
+    let mut counts = Vec::new();
+    for &backend in backends {
+        // A count that fails may take seconds, for which the users of all backends wait.
+        let Some(before) = count(proxy, &question(backend), C::COUNTS_BEFORE).await? else {
+            counts.clear();
+            break;
+        };
+        counts.push(before);
+    }
+    let mut shared = Ended::of(proxy.ask(&command).await?);
+    if shared.reply != Response::OK {
+        return Ok(vec![shared; backends.len()]);
+    }
+    shared.unconfirmed_proxies = unconfirmed(proxy).await?;
+    let mut all = vec![shared; backends.len()];
+    for (index, (ended, &backend)) in all.iter_mut().zip(backends).enumerate() {
+        // The proxy remembers only the sessions of the last count. No new session begins at these backends.
+        let left = match counts.get(index) {
+            Some(_) => count(proxy, &question(backend), MAX_COUNTS).await?,
+            None => None,
+        };
+        count_ended(ended, left, proxy).await?;
+        let numbers = counts.get(index).zip(ended.sessions_survived);
+        ended.sessions_ended = numbers.map(|(before, survived)| before.saturating_sub(survived));
+    }
+    Ok(all)
+}
+
+/// Notes what has become of the sessions that the proxy remembers. `before`: their number.
+async fn count_ended<C: Conversation>(
+    ended: &mut Ended,
+    before: Option<u64>,
+    proxy: &mut C,
+) -> Result<(), C::Fault> {
     if let Some(before) = before
         && let Some(left) = left_of(before, proxy).await?
     {
@@ -125,7 +170,7 @@ pub(super) async fn end_sessions<C: Conversation>(
         Some(misplaced) => misplaced.count,
         None => ended.sessions_survived.filter(|survived| *survived == 0),
     };
-    Ok(ended)
+    Ok(())
 }
 
 /// Waits until every proxy that can be reached has ended the sessions of the commands before, or for `move_timeout`.

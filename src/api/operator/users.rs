@@ -16,6 +16,7 @@ use super::user_summary::is_login;
 use crate::Response;
 use crate::documents::lossy;
 use crate::http::{Arguments, Document, Problem};
+use homing_core::ring::check_role;
 use homing_wire::admin::{Command, MailSessionRow, Reply, TextArg, User, Whose};
 use homing_wire::identity::BackendId;
 
@@ -112,7 +113,10 @@ impl Operation for MoveUser {
         let mut ended = match refusal {
             Some(refusal) => Ended::of(Response::Text(refusal)),
             None if !self.dry_run => end_sessions(proxy, command, self.graceful, whose).await?,
-            None if found.is_some() => Ended::of(Response::OK),
+            None if found.is_some() => {
+                let role = target.and_then(|row| row.role);
+                Ended::of(Response::of_check(check_role(backend, role)))
+            }
             None => Ended::of(Response::Status(Reply::NotFound)),
         };
         if let Some(remote) = before.remote {

@@ -78,7 +78,7 @@ pub use driver::{
     Flush, FlushResult, Graceful, HomesEvent, Input, Kick, Level, Limits, LocalProxy, LocalTask,
     LocatorEvent, MoveRates, Notice, Now, Output, Permission, Promote, QueryEvent, QueryInput,
     Request, RequestError, Resolved, Staying, Table, TagEvent, Ticket, TierCommand, Tls,
-    VoteObstacle,
+    VoteObstacle, check_drain, check_role,
 };
 pub use leases::{FencingStatus, RETRANSMIT};
 pub use locators::stored_locators;

@@ -15,6 +15,7 @@ use super::{Ring, stored_locators};
 use crate::records::{RecordKind, Records};
 use crate::snapshot::Snapshot;
 use crate::{Mono, UserHash, Wall, bans};
+use homing_wire::identity::BackendId;
 use homing_wire::ring::{MemberId, RecordLine};
 use homing_wire::upgrade::Feature;
 use homing_wire::upgrade_state::{
@@ -324,8 +325,12 @@ impl Ring {
         let until = command.until.map(Mono);
         let (user, tier_command) = match command.action {
             GracefulAction::Flush(backends, max_moves) => {
+                let listed = self.tier.backends();
+                let is_down = |id: &BackendId| listed.find(*id).is_some_and(|known| known.down);
                 let tier_command = FlushCommand {
                     ticket,
+                    // The old process does not say that, but a flush of all has backends that are up.
+                    is_named: backends.iter().all(is_down),
                     backends,
                     max_moves,
                     // Of other flushes the old process does not say who has chosen the limit.

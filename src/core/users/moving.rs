@@ -34,14 +34,12 @@ pub enum MoveNeed {
     Move,
 }
 
-/// Whether a login of this user waits for a move that has not begun: its backend is being evacuated, and another one
-/// can take it. Such a login must be reported to the ring.
+/// Whether a login of this user waits for a move that has not begun: its backend is being evacuated.
+/// Such a login must be reported to the ring.
 #[inline]
 pub fn awaits_move(entry: &Entry, snapshot: &Snapshot) -> bool {
     let backend = snapshot.backend(entry.backend());
-    backend.is_some_and(|backend| backend.shown.is_evacuating)
-        && !entry.is_killing()
-        && snapshot.choose(entry.key()).is_some()
+    backend.is_some_and(|backend| backend.shown.is_evacuating) && !entry.is_killing()
 }
 
 impl Shard {

@@ -440,9 +440,14 @@ impl LiveSession {
             to_client,
             tls: about.tls,
             session: self.position.id.to_string(),
-            is_fixed: about.tag.is_none() && !about.is_relayed,
+            is_fixed: self.is_fixed(),
             command: self.command().map(str::to_owned),
         }
+    }
+
+    /// Whether the auth service has named the backend, so that no move ends the session.
+    pub fn is_fixed(&self) -> bool {
+        self.about.tag.is_none() && !self.about.is_relayed
     }
 
     /// The session's record for the process that has taken over.

@@ -173,6 +173,16 @@ impl<'a> ArgumentReader<'a> {
         self.optional_number(name)
     }
 
+    /// Takes an argument only if it is a [`RangeEnd`].
+    pub(super) fn range_end(&mut self) -> Read<RangeEnd> {
+        let prefix = RangeEnd::PREFIX.as_bytes();
+        let Some(rest) = self.rest.and_then(|rest| rest.strip_prefix(prefix)) else {
+            return Ok(RangeEnd(None));
+        };
+        self.rest = Some(rest);
+        Ok(RangeEnd(Some(self.host()?)))
+    }
+
     /// Any other argument in its place is ignored.
     pub(super) fn rate(&mut self) -> Read<Option<Rate>> {
         let value = self.next().unwrap_or_default();
@@ -276,6 +286,19 @@ impl Rate {
     const PREFIX: &str = "rate=";
 }
 
+/// The last address of a range, written `to=ADDRESS`. Without one it takes no place in the line.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RangeEnd(pub Option<BackendId>);
+
+impl RangeEnd {
+    const PREFIX: &str = "to=";
+
+    /// Whether the command is about no range.
+    pub fn is_none(&self) -> bool {
+        self.0.is_none()
+    }
+}
+
 /// An address, or `name:HOST`.
 fn backend(field: &[u8]) -> Option<BackendId> {
     let named = backend_name(field).map(|name| BackendId::of_name(&name));
@@ -331,6 +354,9 @@ arguments! {
     BackendId => |id, _, line| line.push(id.released_text().as_bytes());
     IpAddr => |ip, _, line| line.push(ip_text(*ip).as_bytes());
     Rate => |rate, _, line| line.push(format!("{}{}", Rate::PREFIX, rate.0).as_bytes());
+    RangeEnd => |end, _, line| if let Some(last) = end.0 {
+        line.push(format!("{}{}", RangeEnd::PREFIX, last.released_text()).as_bytes());
+    };
     TextArg => |text, _, line| line.push(text);
     bool => |is_set, name, line| is_set.then(|| TextArg::from(name)).write(name, line);
     Box<Command> => |command, _, line| line.line.extend([&b"\t"[..], &command.line()].concat());

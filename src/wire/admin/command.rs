@@ -9,7 +9,7 @@ use memchr::memchr;
 use serde::{Deserialize, Serialize};
 
 use super::arguments::{
-    Argument, ArgumentReader, ArgumentWriter, Rate, TextArg, User, Weight, Whose,
+    Argument, ArgumentReader, ArgumentWriter, RangeEnd, Rate, TextArg, User, Weight, Whose,
 };
 use super::field::number;
 use super::{AdminError, Network};
@@ -104,6 +104,9 @@ commands! {
         /// The users of this backend; `None`: of all.
         #[serde(rename = "host")]
         backend: Option<BackendId> = host_or_all(),
+        /// Homing only: also the users of all backends from `backend` up to this address.
+        #[serde(rename = "to", default, skip_serializing_if = "RangeEnd::is_none")]
+        last: RangeEnd = range_end(),
         /// Maximum number of concurrent moves; `None`: `director_max_parallel_moves`.
         max_parallel: Option<NonZeroU32> = number_before_rate("number of parallel moves"),
         /// Homing only, in a graceful command: the pace that its operator has set.
@@ -251,8 +254,22 @@ impl Command {
             Command::UserMove { .. }
                 | Command::UserKick { .. }
                 | Command::DrainBegin { .. }
-                | Command::HostResetUsers { .. }
+                | Command::HostResetUsers {
+                    last: RangeEnd(None),
+                    ..
+                }
         )
+    }
+
+    /// Whether the command is a flush that covers this backend.
+    pub fn flushes(&self, id: BackendId) -> bool {
+        match *self {
+            Command::HostResetUsers { backend, last, .. } => {
+                backend.is_none_or(|first| (first..=last.0.unwrap_or(first)).contains(&id))
+            }
+            Command::HostFlush(only) => only.is_none_or(|only| only == id),
+            _ => false,
+        }
     }
 }
 
@@ -344,10 +361,11 @@ mod tests {
             any::<BackendId>().prop_map(Command::HostDown),
             any::<BackendId>().prop_map(Command::HostRemove),
             any::<Option<BackendId>>().prop_map(Command::HostFlush),
-            (any::<Option<BackendId>>(), max.clone(), max).prop_map(
-                |(backend, max_parallel, rate)| {
+            (any::<[Option<BackendId>; 2]>(), max.clone(), max).prop_map(
+                |([backend, last], max_parallel, rate)| {
                     Command::HostResetUsers {
                         backend,
+                        last: RangeEnd(last),
                         max_parallel,
                         rate: rate.map(Rate),
                     }

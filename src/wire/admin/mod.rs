@@ -16,7 +16,7 @@ mod replies;
 mod rows;
 mod waiting;
 
-pub use arguments::{Rate, TextArg, User, Weight, Whose};
+pub use arguments::{RangeEnd, Rate, TextArg, User, Weight, Whose};
 pub use command::{Command, handshake, parse};
 pub use error::{AdminError, Unexpected};
 pub use field::ip_json;

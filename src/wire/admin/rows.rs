@@ -93,6 +93,13 @@ pub struct DrainRow {
     pub until: Option<u64>,
 }
 
+impl DrainRow {
+    /// Whether no user is left (docs/protocol/admin.md, drains).
+    pub fn is_done(&self) -> bool {
+        self.state == "done"
+    }
+}
+
 row_codec!(DrainRow, "HOMING-DRAIN-LIST": backend, rate, state, moved, weight, begun; proxy, until);
 
 /// A check of a backend, as the asked proxy sees it, and what was decided about the backend.

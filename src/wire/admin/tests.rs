@@ -60,6 +60,7 @@ fn every_command() {
     };
     let reset = |backend, max| Command::HostResetUsers {
         backend,
+        last: RangeEnd(None),
         max_parallel: NonZeroU32::new(max),
         rate: None,
     };
@@ -137,6 +138,15 @@ fn every_command() {
         ("HOST-RESET-USERS", reset(None, 0)),
         ("HOST-RESET-USERS\t\t7", reset(None, 7)),
         ("HOST-RESET-USERS\t10.0.0.1", reset(Some(v4), 0)),
+        (
+            "HOST-RESET-USERS\t10.0.0.1\tto=10.0.0.9\t7",
+            Command::HostResetUsers {
+                backend: Some(v4),
+                last: RangeEnd(Some(ip("10.0.0.9"))),
+                max_parallel: NonZeroU32::new(7),
+                rate: None,
+            },
+        ),
         (
             "HOST-RESET-USERS\t10.0.0.1\t4294967295",
             reset(Some(v4), u32::MAX),

@@ -1,6 +1,6 @@
 //! Commands for a range of backends, and the pace of their moves.
 
-use crate::process::rig::lmtp_backend::{connect, envelope, lmtp_ring};
+use crate::process::rig::lmtp_backend::{connect, deliver, envelope, lmtp_ring};
 use homing_kit::standalone::wait_until;
 use homing_kit::tier::{Proxy, Tier};
 
@@ -53,6 +53,60 @@ fn a_rack_is_drained_and_gets_its_weights_and_its_users_back() {
     assert_eq!(column(&tier, "users"), users);
 }
 
+/// The flush moves 100 users in two seconds, so it is still at the first backend when the mail comes.
+#[test]
+fn a_disabled_rack_moves_any_waiting_user_first_and_outlasts_its_terminal() {
+    let tier = lmtp_ring(2, 4)
+        .set("director_user_kick_delay", "\"2 s\"")
+        .start();
+    add_users(&tier, 800, |names| _ = envelope(&mut connect(&tier), names));
+    let before = column(&tier, "users");
+    let mut names = (0..800).map(|number| format!("user{number}"));
+    let of_second = names.find(|name| tier.backends[1].has_read(&format!("RCPT TO:<{name}>")));
+    let user = of_second.unwrap();
+
+    let mut disable = tier.command(1, &["backend", "disable", &range(&tier, 0, 1)]);
+    let mut terminal = disable.spawn().unwrap();
+    wait_until("users leave", || column(&tier, "users")[0] < before[0]);
+    terminal.kill().unwrap();
+    terminal.wait().unwrap();
+    assert!(deliver(&mut connect(&tier), &user, b"hello\r\n").starts_with("250"));
+    let copies = [0, 1].map(|backend| tier.backends[backend].saved(&user).len());
+    assert_eq!(copies, [0, 0]);
+    wait_until("the rack is empty", || {
+        column(&tier, "users")[..2] == [0, 0]
+    });
+}
+
+#[test]
+fn a_disabled_rack_has_its_sessions_counted_by_backend_and_spares_all_others() {
+    let tier = Tier::builder().imap_backends(4).start();
+    let logins = (0..40).map(|number| tier.try_login(0, &format!("user{number}")));
+    let sessions = Vec::from_iter(logins);
+    let users = column(&tier, "users");
+    // A flush of this backend would move its users.
+    tier.answer(0, &["backend", "weight", &tier.backend(0), "0"]);
+    let rack = range(&tier, 1, 2);
+    let flushes = tier.json(0, &["backend", "disable", &rack, "--force"]);
+    for (flush, &count) in flushes.as_array().unwrap().iter().zip(&users[1..3]) {
+        let fields = [
+            "users_before",
+            "sessions_ended",
+            "users_after",
+            "sessions_survived",
+        ];
+        let numbers = fields.map(|field| flush[field].as_u64().unwrap());
+        assert_eq!(numbers, [count, count, 0, 0], "{flush}");
+    }
+    for (mut client, response) in sessions {
+        if response.ends_with(" at 1") || response.ends_with(" at 2") {
+            assert!(client.is_cut_off());
+        } else {
+            assert!(client.ask("b NOOP").starts_with("b OK"));
+        }
+    }
+}
+
 #[test]
 fn a_range_that_would_leave_too_few_backends_needs_force() {
     let tier = lmtp_ring(1, 4).start();
@@ -70,7 +124,7 @@ fn a_range_that_would_leave_too_few_backends_needs_force() {
     }
     tier.expect(
         &["backend", "drain", &most, "--dry-run"],
-        0,
+        75,
         "would be refused",
     );
     tier.expect(

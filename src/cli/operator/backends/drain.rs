@@ -8,8 +8,9 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 
-use super::changes::Changes;
+use super::changes::{Changes, judge};
 use super::pace::PlannedMoves;
+use super::plan_command;
 use crate::operator::connection::backends::Target;
 use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
@@ -21,8 +22,10 @@ use crate::operator::{Done, connect};
 use homing_api::documents::Drain;
 use homing_api::operator::backends::BackendChange;
 use homing_api::operator::conversation::block_on;
-use homing_api::operator::drain::{Pace, users_of};
+use homing_api::operator::drain::{Pace, foresee_reply, users_of};
+use homing_api::operator::fixed_sessions::FixedSessions;
 use homing_api::operator::sessions::{misplaced_at, unconfirmed};
+use homing_api::plan::Change;
 use homing_core::words::counted;
 use homing_os::clock;
 use homing_wire::admin::{Command, DrainRow, Host};
@@ -30,8 +33,6 @@ use homing_wire::identity::BackendId;
 
 /// How often a drain is looked at: often enough for a bar, and nothing to a proxy.
 const LOOK_PAUSE: Duration = Duration::from_millis(300);
-/// What the proxy says when no user is left (docs/protocol/admin.md, drains).
-const DONE: &str = "done";
 
 /// A drain in JSON.
 #[derive(Serialize)]
@@ -53,7 +54,9 @@ pub(crate) fn run(args: &DrainArgs) -> Done {
             .map(|target| backends_of(common, &target))
             .transpose()?;
         let (drains, backends) = look(&mut connect_to_homing(common)?)?;
-        show(common, targets.as_deref(), &drains, &backends, None)?;
+        let all = Vec::from_iter(drains.iter().map(|drain| drain.backend));
+        let rows = documents(&targets.unwrap_or(all), &drains, &backends);
+        show(common, &rows, None)?;
         return Ok(Outcome::default());
     }
     let target = target.unwrap_or(Target::Range(Vec::new()));
@@ -160,6 +163,26 @@ pub(crate) fn begin(common: &AdminOptions, target: &Target<'_>, order: &DrainOrd
     }
 }
 
+/// Says what [`begin`] would do. A backend that would be refused fails the dry run too.
+pub(crate) fn dry_run(common: &AdminOptions, target: &Target<'_>) -> Done {
+    let targets = backends_of(common, target)?;
+    let backends = connect_to_homing(common)?.hosts()?;
+    let mut outcome = Outcome::default();
+    let mut accepted = Vec::new();
+    for backend in targets {
+        let reply = foresee_reply(backend, &backends, &accepted);
+        match judge(backend, &reply, Code::NotFound) {
+            Ok(()) => accepted.push(backend),
+            Err(refusal) => outcome.report(&refusal),
+        }
+    }
+    if !accepted.is_empty() {
+        let drained = Target::Range(accepted);
+        plan_command::show_moves(common, Some(&drained), Some(Change::Update(0)))?;
+    }
+    Ok(outcome)
+}
+
 /// Ends drains, and gives the backends their weights back.
 pub(crate) fn cancel(common: &AdminOptions, target: &Target<'_>) -> Done {
     let targets = backends_of(common, target)?;
@@ -198,7 +221,7 @@ fn wait(mut client: Client, common: &AdminOptions, targets: &[BackendId]) -> Don
             bar.set_position(moved);
             bar.set_message(states.join(", "));
         }
-        let is_over = found.iter().all(|drain| drain.state == DONE);
+        let is_over = found.iter().all(|drain| drain.is_done());
         if !is_over && found.len() == targets.len() {
             thread::sleep(LOOK_PAUSE);
             continue;
@@ -224,13 +247,13 @@ fn wait(mut client: Client, common: &AdminOptions, targets: &[BackendId]) -> Don
                 outcome.report(&failure);
             }
         }
-        show(
-            common,
-            Some(targets),
-            &drains,
-            &backends,
-            proxies.as_deref(),
-        )?;
+        let fixed = block_on(FixedSessions::count(&mut client, targets));
+        let mut rows = documents(targets, &drains, &backends);
+        for (row, &backend) in rows.iter_mut().zip(targets) {
+            row.sessions_fixed = fixed.at(backend);
+            sessions::warn_of_fixed(backend, row.sessions_fixed);
+        }
+        show(common, &rows, proxies.as_deref())?;
         return Ok(outcome);
     }
 }
@@ -248,23 +271,23 @@ fn bar() -> Option<ProgressBar> {
     Some(bar)
 }
 
-/// The drains of these backends, those that are none included; without, all that there are.
+/// The drains of these backends, those that are none included.
+fn documents(targets: &[BackendId], drains: &[DrainRow], backends: &[Host]) -> Vec<Drain> {
+    let row = |backend: &BackendId| Drain::of(*backend, drains, backends, clock::real().0);
+    targets.iter().map(row).collect()
+}
+
 fn show(
     common: &AdminOptions,
-    targets: Option<&[BackendId]>,
-    drains: &[DrainRow],
-    backends: &[Host],
+    rows: &[Drain],
     unconfirmed_proxies: Option<&[String]>,
 ) -> Result<(), Failure> {
-    let all: Vec<BackendId> = drains.iter().map(|drain| drain.backend).collect();
-    let row = |backend: &BackendId| Drain::of(*backend, drains, backends, clock::real().0);
-    let rows: Vec<_> = targets.unwrap_or(&all).iter().map(row).collect();
     let shown = |drain| Shown {
         drain,
         unconfirmed_proxies,
     };
     let shown: Vec<_> = rows.iter().map(shown).collect();
-    output::list(common.json, &shown, || table(&rows, common.wide))
+    output::list(common.json, &shown, || table(rows, common.wide))
 }
 
 fn table(rows: &[Drain], is_wide: bool) -> Table {

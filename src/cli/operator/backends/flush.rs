@@ -113,8 +113,9 @@ fn print(
         for failure in failed.into_iter().chain(misplaced) {
             outcome.report(&failure);
         }
-        if target.is_none() {
-            text = sessions::text(&flush.ended);
+        match *target {
+            Some(backend) => sessions::warn_of_fixed(backend, flush.sessions_fixed),
+            None => text = sessions::text(&flush.ended),
         }
     }
     let mut rows = rows_of(flushes);

@@ -4,7 +4,7 @@ use crate::operator::connection::backends::{Target, ids_of, name_to_add};
 use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table, lossy};
-use crate::operator::failure::{Failure, Outcome};
+use crate::operator::failure::{Code, Failure, Outcome};
 use crate::operator::options::args::{AddArgs, PlanCommand};
 use crate::operator::{Done, connect};
 use homing_api::operator::plan::{PlanChange, PlannedChange};
@@ -37,6 +37,15 @@ pub(crate) fn show_add(args: &AddArgs) -> Done {
         weight: args.weight,
     };
     show(&args.common, &Target::from(&args.host), &change)
+}
+
+/// The dry run of `backend weight`. Like that command it exits with 75 for an address that is no backend.
+pub(crate) fn show_weight(common: &AdminOptions, target: &Target<'_>, weight: u32) -> Done {
+    let known = Target::Range(target.ids(|| connect(common)?.hosts())?);
+    show(common, &known, &Change::Update(weight)).map_err(|failure| match failure.code {
+        Code::NotFound => Failure::temporary(failure.text),
+        _ => failure,
+    })
 }
 
 /// Says what a change of `target` would move, at once and later.

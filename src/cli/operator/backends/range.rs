@@ -24,7 +24,7 @@ pub(crate) enum Reserve {
     Floor,
 }
 
-/// What `host` stands for. A range that does not leave the `reserve` is refused. A dry run only warns of that.
+/// What `host` stands for. A range that does not leave the `reserve` is refused, also in a dry run.
 pub(crate) fn target<'a>(
     common: &AdminOptions,
     host: &'a str,
@@ -55,15 +55,14 @@ pub(crate) fn target<'a>(
         }
     };
     match shortage {
-        Some(text) if is_dry_run => eprintln!("homing: warning: {host} would be refused: {text}"),
-        Some(text) => {
-            return Err(Failure::temporary(format!(
-                "{host}: nothing was changed: {text}"
-            )));
-        }
-        None => {}
+        Some(text) if is_dry_run => Err(Failure::temporary(format!(
+            "{host} would be refused: {text}"
+        ))),
+        Some(text) => Err(Failure::temporary(format!(
+            "{host}: nothing was changed: {text}"
+        ))),
+        None => Ok(Target::Range(chosen)),
     }
-    Ok(Target::Range(chosen))
 }
 
 /// The first tag of which less than `floor` percent would be left in service without `leaving`, in words.

@@ -8,6 +8,7 @@ use crate::operator::failure::{Code, Failure};
 use crate::print::is_for_people;
 use homing_api::operator::Ended;
 use homing_wire::admin::{Command, Misplaced, Peer};
+use homing_wire::identity::BackendId;
 use homing_wire::words::exact_duration;
 
 /// Sessions that go on although they should have ended, if there are any. That is no success, whatever else the command
@@ -83,6 +84,19 @@ pub(crate) fn name_mailboxes(user: &str, mailboxes: &BTreeSet<String>, rest: &st
             safe(mailbox)
         );
     }
+}
+
+/// Warns that a backend is not empty, if the auth service keeps sessions there.
+pub(crate) fn warn_of_fixed(backend: BackendId, count: Option<u64>) {
+    let sessions = match count {
+        None => return,
+        Some(1) => "1 session goes".to_owned(),
+        Some(count) => format!("{count} sessions go"),
+    };
+    eprintln!(
+        "homing: warning: {backend} is not empty: {sessions} on there, because the auth service names this backend. \
+         Have it name another one, and then kick the users of `homing user sessions --backend {backend}`"
+    );
 }
 
 /// Says whose sessions were counted, if any were and others may have had more.

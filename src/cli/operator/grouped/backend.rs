@@ -184,7 +184,7 @@ fn set_weight(args: &WeightArgs) -> Done {
         .args
         .target(reserve, Reserve::None, planned.dry_run)?;
     if planned.dry_run {
-        return plan_command::show(common, &target, &Change::Update(*weight));
+        return plan_command::show_weight(common, &target, *weight);
     }
     changes::change(common, &target, BackendChange::Weight(*weight))
 }
@@ -197,7 +197,7 @@ fn begin_drain(args: &BackendDrainArgs) -> Done {
     };
     let (common, target) = args.target.target(reserve, forced, args.pace.dry_run)?;
     if args.pace.dry_run {
-        return plan_command::show_moves(common, Some(&target), Some(Change::Update(0)));
+        return drain::dry_run(common, &target);
     }
     if args.cancel {
         return drain::cancel(common, &target);

@@ -10,11 +10,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::backends::Backend;
 use crate::registry::EndSessions;
 use crate::ring::driver::{LocalProxy, Output, Table};
 use crate::ring::mesh::Mesh;
-use crate::ring::tier::{TierState, takes_users};
+use crate::ring::tier::TierState;
 use crate::ring::timers::Timer;
 use crate::{Mono, UserHash, UserKey};
 use homing_wire::identity::BackendId;
@@ -23,7 +22,7 @@ use homing_wire::ring::{Command, EvacuationLine, Hash, MemberId, MoveRequest, Ri
 /// How often EVACUATE is repeated, and MOVE-FIRST for a login that still waits.
 pub(super) const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// How long an EVACUATE counts. One may be lost, and the next one late.
-const LIFETIME: Duration = Duration::from_secs(3);
+pub(super) const LIFETIME: Duration = Duration::from_secs(3);
 
 /// A user who waits to leave a backend that this proxy flushes.
 #[derive(Clone, Copy, Debug)]
@@ -177,10 +176,7 @@ fn disconnect_clients<T: Table>(
     let Some(known) = tier.backends().find(backend).filter(|known| known.down) else {
         return;
     };
-    let is_substitute = |other: &Backend| {
-        other.tag == known.tag && takes_users(other) && tier.must_serve(other).is_ok()
-    };
-    if tier.backends().iter().any(is_substitute) {
+    if tier.has_substitute(known) {
         table
             .proxy()
             .end_sessions(EndSessions::Evacuated { backend, share });

@@ -72,7 +72,8 @@ impl Ring {
         self.moves.roll_call_is_home(&outcome, renewal, tier, table);
         self.receipts
             .roll_call_is_home(&outcome, renewal, &tier.mesh);
-        self.flushes.roll_call_is_home(&outcome);
+        self.flushes
+            .roll_call_is_home(&outcome, renewal, &tier.mesh);
         self.pace.roll_call_is_home(&outcome);
         tier.confirm_closures(&outcome, renewal, !ending.is_empty());
     }

@@ -1,6 +1,7 @@
 //! Operators' commands: what each waits for, and which part carries it out.
 
 use std::num::NonZeroU32;
+use std::ops::RangeInclusive;
 
 use crate::backends::{BackendError, NewBackend};
 use crate::ring::backends::Fate;
@@ -95,7 +96,10 @@ impl Ring {
                 return self.answer(ticket, Ok(()));
             }
             Request::ResetUsers { backend, max } => {
-                self.begin_flush(ticket, *backend, *max, None, None)
+                self.begin_flush(ticket, backend.map(|id| id..=id), *max, None, None)
+            }
+            Request::ResetRange { backends, max } => {
+                self.begin_flush(ticket, Some(backends.clone()), *max, None, None)
             }
             Request::Graceful(command) => self.begin_graceful(ticket, command, table),
             Request::Failback(tag) => match self.check_failback(tag) {
@@ -144,26 +148,25 @@ impl Ring {
         }
     }
 
-    /// Begins to move the users of a backend, or of all, to where they belong.
+    /// Begins to move the users of the backends in a range, or of all, to where they belong.
     pub(super) fn begin_flush(
         &mut self,
         ticket: Ticket,
-        backend: Option<BackendId>,
+        range: Option<RangeInclusive<BackendId>>,
         max_moves: Option<usize>,
         until: Option<Mono>,
         rate: Option<NonZeroU32>,
     ) -> Result<(), RequestError> {
-        let known = self.tier.backends();
-        let backends = match backend {
-            Some(id) if known.find(id).is_none() => {
-                return Err(CommandError::from(BackendError::Unknown(id)).into());
-            }
-            Some(id) => vec![id],
-            None => known.iter().map(|backend| backend.id).collect(),
-        };
+        let known = self.tier.backends().iter().map(|backend| backend.id);
+        let is_meant = |id: &BackendId| range.as_ref().is_none_or(|range| range.contains(id));
+        let backends = Vec::from_iter(known.filter(is_meant));
+        if let Some(range) = range.as_ref().filter(|_| backends.is_empty()) {
+            return Err(CommandError::from(BackendError::Unknown(*range.start())).into());
+        }
         let command = FlushCommand {
             ticket,
             backends,
+            is_named: range.is_some(),
             max_moves: max_moves.unwrap_or(self.tier.limits().max_parallel_moves),
             has_own_limit: max_moves.is_some(),
             until,

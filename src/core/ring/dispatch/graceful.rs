@@ -60,8 +60,9 @@ impl Ring {
                     result.map_err(RequestError::Command),
                 );
             }
-            &Request::ResetUsers { backend: id, max } => {
-                let begun = self.begin_flush(ticket, id, max, Some(until), command.rate);
+            &Request::ResetUsers { backend, max } => {
+                let range = backend.map(|id| id..=id);
+                let begun = self.begin_flush(ticket, range, max, Some(until), command.rate);
                 self.answer_if_failed(ticket, begun);
             }
             request => {

@@ -9,7 +9,7 @@ use super::lines::announce;
 use crate::Wall;
 use crate::backends::{Backend, BackendError};
 use crate::ring::backends::commands::{SetWeight, check_changeable, set_weight};
-use crate::ring::driver::{Asker, Change, CommandError, DrainPace, Event};
+use crate::ring::driver::{Asker, Change, CommandError, DrainPace, Event, check_drain};
 use crate::ring::tier::{TierState, takes_users};
 use homing_wire::identity::BackendId;
 
@@ -93,16 +93,12 @@ pub(crate) fn begin(
     Ok(())
 }
 
-/// Fails unless another backend of the tag can take the users. If only a standby could, its error names the command that
-/// switches the tag.
+/// Fails unless another backend of the tag can take the users.
 fn check_others(drained: &Backend, tier: &TierState) -> Result<(), CommandError> {
     let is_other =
         |other: &&Backend| takes_users(other) && other.id != drained.id && other.tag == drained.tag;
     let others = tier.backends().iter().filter(is_other);
-    let result = others
-        .map(|other| tier.must_serve(other))
-        .reduce(Result::or);
-    result.unwrap_or(Err(CommandError::NobodyElse(drained.id)))
+    check_drain(drained.id, others.map(|other| (other.id, tier.role(other))))
 }
 
 /// Ends a drain, and gives the backend the weight that it had. Users who have left stay away.

@@ -8,6 +8,7 @@ use thiserror::Error;
 
 use crate::UserHash;
 use crate::backends::BackendError;
+use crate::pairs::PairRole;
 use crate::placement_rules::StandbyDispute;
 use homing_wire::admin::MAX_WEIGHT;
 use homing_wire::dns_name::DnsName;
@@ -240,6 +241,12 @@ pub enum CommandError {
          `homing proxy list`, and repeat the command"
     )]
     TasksUnknown,
+    /// With fencing: a flush has kicked users who have no other backend, and some proxy has not confirmed that in time.
+    #[error(
+        "not all proxies have confirmed that the sessions at backend {0} have ended, so its users can still log in \
+         there and get mail. Check `homing proxy list`, and repeat the command"
+    )]
+    NotClosed(BackendId),
     /// With fencing: this proxy is not in a ring with a majority, or does not know yet that it is.
     #[error(
         "this proxy is not part of a majority (director_fencing), or does not know it yet: try again in 10 s, or give \
@@ -269,6 +276,32 @@ pub enum CommandError {
     /// Names so long that some proxy could not read the line.
     #[error("the name is too long for the ring")]
     TooLong,
+}
+
+/// Checks that a backend in this role may get users.
+///
+/// # Errors
+/// The backend is on the side of a pair that does not serve.
+pub fn check_role(backend: BackendId, role: Option<PairRole>) -> Result<(), CommandError> {
+    match role {
+        Some(PairRole::Standby) => Err(CommandError::IsStandby(backend)),
+        Some(PairRole::InactivePrimary) => Err(CommandError::HasFailedOver(backend)),
+        Some(PairRole::Primary | PairRole::ActiveStandby) | None => Ok(()),
+    }
+}
+
+/// Checks that a backend may be drained. `others`: the other backends of its tag that are up and have a weight.
+///
+/// # Errors
+/// None of them can take the users. If only a standby could, the error names the command that switches the tag.
+pub fn check_drain(
+    drained: BackendId,
+    others: impl Iterator<Item = (BackendId, Option<PairRole>)>,
+) -> Result<(), CommandError> {
+    let result = others.map(|(other, role)| check_role(other, role));
+    result
+        .reduce(Result::or)
+        .unwrap_or(Err(CommandError::NobodyElse(drained)))
 }
 
 /// Users who have not moved, because their tasks did not end in time.

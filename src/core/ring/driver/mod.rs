@@ -27,7 +27,7 @@ mod request;
 mod table;
 
 pub use basics::{ConnId, Now, Permission};
-pub use command::{CommandError, DrainPace, Staying, TierCommand};
+pub use command::{CommandError, DrainPace, Staying, TierCommand, check_drain, check_role};
 pub(crate) use ending::NOWHERE;
 pub use ending::{Flush, FlushResult, Kick};
 pub use event::{Asker, Change, Event, Level};

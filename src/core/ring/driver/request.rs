@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 use std::num::NonZeroU32;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use thiserror::Error;
@@ -51,6 +52,13 @@ pub enum Request {
         backend: Option<BackendId>,
         /// Most users that move at a time, those of others included; `None`:
         /// [`crate::ring::Limits::max_parallel_moves`].
+        max: Option<usize>,
+    },
+    /// [`Request::ResetUsers`] for all backends in a range of addresses, as one flush.
+    ResetRange {
+        /// The addresses.
+        backends: RangeInclusive<BackendId>,
+        /// As in [`Request::ResetUsers`].
         max: Option<usize>,
     },
     /// The users of all backends are forgotten. Ends no sessions.
@@ -232,6 +240,7 @@ impl Request {
             }
             Request::ForgetAll | Request::Failback(_) | Request::Failover(_) => true,
             Request::ResetUsers { .. }
+            | Request::ResetRange { .. }
             | Request::Confirmations
             | Request::MoveRates
             | Request::Withdraw(_)
@@ -246,6 +255,7 @@ impl Request {
         match self {
             Request::Command(command) | Request::KickNoWait(command) => command.changes_backend(),
             Request::ForgetAll
+            | Request::ResetRange { .. }
             | Request::ResetUsers { .. }
             | Request::Graceful(_)
             | Request::Confirmations
@@ -268,6 +278,7 @@ impl Request {
                 self.needs_sync() || command.removes_proxy()
             }
             Request::ForgetAll
+            | Request::ResetRange { .. }
             | Request::ResetUsers { .. }
             | Request::Graceful(_)
             | Request::Confirmations

@@ -437,6 +437,7 @@ fn a_flush_that_an_upgrade_has_interrupted_still_names_the_user_who_stays() {
     let second = (1..=3).map(backend).find(|id| *id != first).unwrap();
     let command = crate::ring::commands::FlushCommand {
         has_own_limit: false,
+        is_named: false,
         rate: None,
         ticket: Ticket(1),
         backends: vec![first, second],

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::drains::Drains;
-use super::driver::{CommandError, Kick, Limits, Now, Output, Table};
+use super::driver::{CommandError, Kick, Limits, Now, Output, Table, check_role};
 use super::leases::{BarrierStart, Leases};
 use super::locators::LocatorChanges;
 use super::mesh::Mesh;
@@ -266,11 +266,18 @@ impl TierState {
 
     /// Rejects a backend on the side of its tag that gets no users.
     pub fn must_serve(&self, backend: &Backend) -> Result<(), CommandError> {
-        match self.builder.role(backend) {
-            Some(PairRole::Standby) => Err(CommandError::IsStandby(backend.id)),
-            Some(PairRole::InactivePrimary) => Err(CommandError::HasFailedOver(backend.id)),
-            Some(PairRole::Primary | PairRole::ActiveStandby) | None => Ok(()),
-        }
+        check_role(backend.id, self.role(backend))
+    }
+
+    pub fn role(&self, backend: &Backend) -> Option<PairRole> {
+        self.builder.role(backend)
+    }
+
+    /// Whether a backend of its tag can take the users of one that is down.
+    pub fn has_substitute(&self, down: &Backend) -> bool {
+        self.backends().iter().any(|other| {
+            other.tag == down.tag && takes_users(other) && self.must_serve(other).is_ok()
+        })
     }
 
     /// Has the driver end sessions that no move waits for.

@@ -1,12 +1,13 @@
 //! What a flush does for backends that are down: it announces their evacuation, and moves waiting users first.
 
 use super::{BackendFlush, Flushes, MAX_FLUSHES};
-use crate::ring::commands::evacuations::{Evacuations, REPEAT_INTERVAL, WaitingUser};
+use crate::ring::commands::evacuations::{Evacuations, LIFETIME, REPEAT_INTERVAL, WaitingUser};
 use crate::ring::commands::mover::{MoveLimit, Mover};
 use crate::ring::commands::replies::Replies;
 use crate::ring::commands::urgent::MAX_URGENT_MOVES;
 use crate::ring::driver::{Asker, Table};
-use crate::ring::leases::RollOutcome;
+use crate::ring::leases::{Renewal, RollOutcome};
+use crate::ring::mesh::Mesh;
 use crate::ring::moves::leaving::{MoveStart, still_on};
 use crate::ring::tier::TierState;
 use crate::ring::timers::Timer;
@@ -31,8 +32,11 @@ impl Flushes {
         all.any(|flush| flush.is_evacuation(tier))
     }
 
-    pub fn roll_call_is_home(&mut self, outcome: &RollOutcome) {
+    pub fn roll_call_is_home(&mut self, outcome: &RollOutcome, renewal: Renewal, mesh: &Mesh) {
         self.pace.waves.roll_call_is_home(outcome);
+        for closing in self.closings() {
+            closing.roll_call_is_home(outcome, renewal, mesh);
+        }
     }
 
     /// Ends health's flushes whose backend is back, and activates deferred ones as far as there is room. Such a flush
@@ -97,12 +101,21 @@ impl Flushes {
         for flush in self.active.iter_mut().chain(&mut self.deferred) {
             let is_due = match flush.next_announcement {
                 Some(next) => next <= now,
-                None => are_all_behind || !mover.has_room(flush.limit(mover)),
+                None => {
+                    are_all_behind
+                        || !mover.has_room(flush.limit(mover))
+                        || flush.is_slow(mover.tier)
+                }
             };
+            let has_expired = |next| next + (LIFETIME - REPEAT_INTERVAL) <= now;
+            flush.findings.has_missed_announcement |=
+                flush.next_announcement.is_some_and(has_expired);
             if is_due {
-                let backends = Vec::from_iter(flush.evacuated(mover.tier));
+                let backends = Vec::from_iter(flush.announced(mover.tier));
                 flush.next_announcement = (!backends.is_empty()).then(|| now + REPEAT_INTERVAL);
-                if !flush.urgent.is_overloaded(now) {
+                if flush.urgent.is_overloaded(now) {
+                    flush.findings.has_missed_announcement = true;
+                } else {
                     // Under a limit the clients would come back faster than their users can move.
                     let share = (!flush.is_limited(mover.tier)).then_some(flush.announcements);
                     flush.announcements = flush.announcements.wrapping_add(1);
@@ -139,6 +152,21 @@ impl BackendFlush {
     fn evacuated(&self, tier: &TierState) -> impl Iterator<Item = BackendId> {
         let backends = self.backends.iter().copied();
         backends.filter(move |&backend| self.is_forced_at(backend, tier))
+    }
+
+    /// The backends whose logins wait. Users without another backend go on using theirs, unless the flush closes it.
+    fn announced(&self, tier: &TierState) -> impl Iterator<Item = BackendId> {
+        self.evacuated(tier).filter(move |&backend| {
+            let known = tier.backends().find(backend);
+            known.is_some_and(|known| tier.has_substitute(known)) || self.closes(backend, tier)
+        })
+    }
+
+    /// Whether the flush takes its time even with few users: it closes its backend, or has several to evacuate in turn.
+    fn is_slow(&self, tier: &TierState) -> bool {
+        let mut backends = self.evacuated(tier);
+        let first = backends.next();
+        first.is_some_and(|first| self.closes(first, tier)) || backends.next().is_some()
     }
 
     /// Whether `max_moves` binds waiting users too. Thousands of flush scripts would time out in their queue.

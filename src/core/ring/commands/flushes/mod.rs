@@ -1,6 +1,6 @@
 //! Flushes: the users of a backend are moved to where the hash ring would place them, a bounded number at a time
 //! (docs/protocol/ring.md, moves). `evacuating` has what is special about backends that are down, and `pacing` how fast
-//! users leave the others.
+//! users leave the others. `closing` forgets, with fencing, the users who have nowhere to go.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::num::NonZeroU32;
@@ -28,8 +28,11 @@ use homing_wire::identity::BackendId;
 use homing_wire::ring::{Broadcast, Hash, Task};
 use homing_wire::upgrade_state::{FlushPace, GracefulAction, WaitingCommand};
 
+mod closing;
 mod evacuating;
 mod pacing;
+
+use closing::Closing;
 
 /// Most flushes that look through the table at a time. An operator runs one, and each holds the users of a shard.
 const MAX_FLUSHES: usize = 16;
@@ -51,6 +54,8 @@ pub(crate) struct FlushCommand {
     pub ticket: Ticket,
     /// A backend that is not there has no users.
     pub backends: Vec<BackendId>,
+    /// The command has named these backends, and is no flush of all.
+    pub is_named: bool,
     /// Most users that move at a time, those of others included.
     pub max_moves: usize,
     /// The command has named `max_moves`, so it binds the moves of waiting users too.
@@ -109,6 +114,11 @@ impl Flushes {
         self.active.iter().find(|flush| flush.ticket == ticket)
     }
 
+    fn closings(&mut self) -> impl Iterator<Item = &mut Closing> {
+        let active = self.active.iter_mut();
+        active.filter_map(|flush| flush.closing.as_mut())
+    }
+
     /// Whether the flush of this ticket is at this backend now.
     pub fn is_at(&self, ticket: Ticket, backend: BackendId) -> bool {
         self.find(ticket)
@@ -162,6 +172,7 @@ impl Flushes {
             return;
         }
         if !tier.is_synced() {
+            self.closings().for_each(Closing::ring_is_unsynced);
             // They would wait for as long as the partition lasts.
             if tier.leases().is_fenced(&tier.mesh) {
                 let all = self.active.drain(..).chain(self.deferred.drain(..));
@@ -216,6 +227,10 @@ struct Findings {
     is_confirming: bool,
     /// The backend was looked at after all proxies had learnt that it must be empty.
     is_checked: bool,
+    /// Logins may have got through, since EVACUATE was not repeated in time.
+    has_missed_announcement: bool,
+    /// Until when the flush waits for confirmations. `None`: it has not begun to close the backend.
+    closing_deadline: Option<Mono>,
 }
 
 #[derive(Debug)]
@@ -225,6 +240,7 @@ struct BackendFlush {
     backends: VecDeque<BackendId>,
     /// How many backends it began with.
     backend_count: usize,
+    is_named: bool,
     max_moves: usize,
     has_own_limit: bool,
     urgent: UrgentQueue,
@@ -245,6 +261,9 @@ struct BackendFlush {
     found: Vec<UserKey>,
     /// Users who had nowhere to go.
     stranded: Vec<UserHash>,
+    closing: Option<Closing>,
+    /// A backend that was not closed, since confirmations were missing. The flush closes no further one.
+    unconfirmed: Option<BackendId>,
     moved: u64,
     findings: Findings,
     pause: Option<FlushPause>,
@@ -255,7 +274,7 @@ struct BackendFlush {
     backlog: Backlog,
     /// How many users have stayed when their wait was over, on the backends that it is done with.
     staying: usize,
-    /// The backends that have such users.
+    /// The backends that have such users, or were not closed.
     not_emptied: Vec<BackendId>,
     /// The task of one such user, if a proxy has named one.
     staying_task: Option<Task>,
@@ -267,6 +286,7 @@ impl BackendFlush {
             ticket: command.ticket,
             backend_count: command.backends.len(),
             backends: command.backends.into(),
+            is_named: command.is_named,
             max_moves: command.max_moves.max(1),
             has_own_limit: command.has_own_limit,
             urgent: UrgentQueue::default(),
@@ -280,6 +300,8 @@ impl BackendFlush {
             shard: 0,
             found: Vec::new(),
             stranded: Vec::new(),
+            closing: None,
+            unconfirmed: None,
             moved: 0,
             findings: Findings::default(),
             pause: None,
@@ -312,10 +334,13 @@ impl BackendFlush {
     fn finish(self, replies: &mut Replies, mesh: &mut Mesh) {
         let took = mesh.now().mono.since(self.begun);
         mesh.log(Event::ResetOver(self.moved, self.backend_count, took));
-        let result = match (self.staying, self.staying_task) {
-            (0, _) => Ok(()),
-            (count, Some(task)) => Err(CommandError::Stays(Box::new(Staying { count, task }))),
-            (_, None) => Err(CommandError::TasksUnknown),
+        let result = match (self.unconfirmed, self.staying, self.staying_task) {
+            (Some(backend), ..) => Err(CommandError::NotClosed(backend)),
+            (None, 0, _) => Ok(()),
+            (None, count, Some(task)) => {
+                Err(CommandError::Stays(Box::new(Staying { count, task })))
+            }
+            (None, _, None) => Err(CommandError::TasksUnknown),
         };
         replies.send(self.ticket, result.map_err(RequestError::Command), mesh);
     }
@@ -329,6 +354,9 @@ impl BackendFlush {
         mover: &mut Mover<'_, T>,
     ) -> bool {
         let now = mover.tier.now().mono;
+        if self.awaits_closing(lines, mover) {
+            return false;
+        }
         // Stranded users are half done: their kicks must still be sent.
         if mover.is_paused() && self.stranded.is_empty() && !self.is_evacuation(mover.tier) {
             return false;
@@ -364,7 +392,7 @@ impl BackendFlush {
                 return false;
             } else {
                 self.end_pass(backend, lines, mover);
-                if self.is_paused(mover.tier) {
+                if self.awaits_closing(lines, mover) || self.is_paused(mover.tier) {
                     return false;
                 }
             }
@@ -583,6 +611,9 @@ impl BackendFlush {
         }
         let plan = Plan::Flush(self.ticket, backend);
         let staying = mover.task_waits.get(plan).map_or(0, Waitlist::staying);
+        if !stranded.is_empty() && self.unconfirmed.is_none() && self.closes(backend, tier) {
+            return self.begin_closing(stranded, backend, mover);
+        }
         if !stranded.is_empty() {
             // The kicks come behind HOST-FLUSH, or new sessions would be left behind. They come before SYNC, after which
             // the users may be placed again.
