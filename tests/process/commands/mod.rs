@@ -3,6 +3,7 @@
 pub mod admin_socket;
 pub mod broken_config;
 pub mod changes;
+pub mod closed_backends;
 pub mod closed_users;
 pub mod effects;
 pub mod escapes;
