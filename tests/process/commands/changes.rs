@@ -60,32 +60,8 @@ const EFFECTS: &[(&str, &str)] = &[
     ),
     // Backends are closed.
     (
-        "BackendDown",
-        "process::ring::evacuation::idle_clients_are_disconnected_before_the_flush_reaches_their_users",
-    ),
-    (
-        "DisableBackends",
-        "process::ring::two_sites::a_site_and_the_witness_serve_all_users_until_the_other_site_returns",
-    ),
-    (
-        "DrainBegin",
-        "process::sessions::user_actions::a_drain_waits_for_the_copy",
-    ),
-    (
-        "BackendRemove",
-        "process::commands::effects::new_users_go_to_the_backends_that_the_commands_have_put_into_service",
-    ),
-    (
-        "BackendFlush",
-        "process::sessions::graceful::a_kick_and_a_flush_wait_too",
-    ),
-    (
-        "FlushAll",
-        "process::commands::racks::a_rack_is_drained_and_gets_its_weights_and_its_users_back",
-    ),
-    (
-        "Failover",
-        "process::homes::pairs::a_tag_with_manual_failover_waits_for_the_operator",
+        "BackendDown BackendFlush FlushAll DrainBegin BackendRemove Failover DisableBackends",
+        "process::commands::closed_backends::each_command_closes_a_backend_with_fencing",
     ),
     (
         "Failback",

@@ -284,40 +284,61 @@ fn is_temporary(response: &str) -> bool {
     response.starts_with("a NO [UNAVAILABLE]")
 }
 
-/// Takes two sites of each placement through the table: one by commands, and one by HTTP. All run at the same time,
-/// since a login without a backend fails only after three seconds.
-fn check_table(has_fencing: bool) {
-    type Form = (fn(&Row) -> &[&'static str], fn(&Site, &str) -> bool);
-    let forms: [Form; 2] = [
-        (|row| row.commands, |site, words| site.run(words).0 == 0),
-        (
-            |row| row.routes,
-            |site, route| site.http(route).status < 300,
-        ),
-    ];
+/// How the requests of the table are made.
+struct Form {
+    steps_of: fn(&Row) -> &[&'static str],
+    /// Returns whether a step was accepted.
+    send: fn(&Site, &str) -> bool,
+}
+
+const BY_COMMAND: Form = Form {
+    steps_of: |row| row.commands,
+    send: |site, words| site.run(words).0 == 0,
+};
+const BY_HTTP: Form = Form {
+    steps_of: |row| row.routes,
+    send: |site, route| site.http(route).status < 300,
+};
+
+/// Takes a site of each placement through the table. All run at the same time, since a login without a backend fails
+/// only after three seconds.
+fn check_table(has_fencing: bool, form: &Form) {
     thread::scope(|scope| {
         for (column, placement) in PLACEMENTS.into_iter().enumerate() {
-            for (steps_of, send) in forms {
-                scope.spawn(move || {
-                    let mut site = Site::start(placement, has_fencing);
-                    site.write_dumps();
-                    for row in TABLE {
-                        site.check(steps_of(row), send, row.effects[column]);
-                    }
-                });
-            }
+            scope.spawn(move || {
+                let mut site = Site::start(placement, has_fencing);
+                site.write_dumps();
+                for row in TABLE {
+                    site.check((form.steps_of)(row), form.send, row.effects[column]);
+                }
+            });
         }
     });
 }
 
 #[test]
-fn each_request_closes_a_backend_without_fencing() {
-    check_table(false);
+fn each_command_closes_a_backend_with_fencing() {
+    check_table(true, &BY_COMMAND);
 }
 
 #[test]
-fn each_request_closes_a_backend_with_fencing() {
-    check_table(true);
+fn each_route_closes_a_backend_without_fencing() {
+    check_table(false, &BY_HTTP);
+}
+
+#[cfg(feature = "interop")]
+mod long {
+    use super::*;
+
+    #[test]
+    fn each_command_closes_a_backend_without_fencing() {
+        check_table(false, &BY_COMMAND);
+    }
+
+    #[test]
+    fn each_route_closes_a_backend_with_fencing() {
+        check_table(true, &BY_HTTP);
+    }
 }
 
 #[test]
