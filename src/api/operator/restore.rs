@@ -97,6 +97,32 @@ impl RestoredStep {
     }
 }
 
+/// Sends a batch of changes. A backend that comes up is then left to its health checks, as by `backend enable`, since
+/// HOST-UP alone is a manual override. Its response is that of the release.
+async fn carry_out<C: Conversation>(
+    proxy: &mut C,
+    commands: &[Command],
+) -> Result<Vec<Response>, C::Fault> {
+    let mut responses = proxy.ask_batch(commands).await?;
+    if !proxy.features()?.is_homing {
+        return Ok(responses);
+    }
+    let (releases, of_ups): (Vec<_>, Vec<_>) = (commands.iter().zip(&mut responses))
+        .filter_map(|(command, response)| match command {
+            Command::HostUp(backend) if *response == Response::OK => {
+                Some((Command::HealthRelease(*backend), response))
+            }
+            _ => None,
+        })
+        .unzip();
+    if !releases.is_empty() {
+        for (response, released) in of_ups.into_iter().zip(proxy.ask_batch(&releases).await?) {
+            *response = released;
+        }
+    }
+    Ok(responses)
+}
+
 impl Operation for RestoreBackends {
     /// The steps, and how many backends stay that the dump does not have.
     type Reply = (Vec<RestoredStep>, usize);
@@ -115,7 +141,7 @@ impl Operation for RestoreBackends {
             let left = &all[steps.len()..];
             let batch = &left[..independent(left, most)];
             let commands = Vec::from_iter(batch.iter().filter_map(command));
-            let mut responses = proxy.ask_batch(&commands).await?.into_iter();
+            let mut responses = carry_out(proxy, &commands).await?.into_iter();
             for step in batch {
                 let response = match (step, command(step).and_then(|_| responses.next())) {
                     // Somebody was faster.
