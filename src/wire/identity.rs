@@ -117,6 +117,14 @@ impl BackendId {
         BackendId(name.id())
     }
 
+    /// The other id that leads to the same server: `::ffff:ADDRESS` for an IPv4 address, and the reverse.
+    pub fn other_spelling(self) -> Option<BackendId> {
+        match self.0 {
+            IpAddr::V4(ip) => Some(BackendId(ip.to_ipv6_mapped().into())),
+            IpAddr::V6(ip) => ip.to_ipv4_mapped().map(|ip| BackendId(ip.into())),
+        }
+    }
+
     /// Whether the id comes from [`BackendId::of_name`].
     pub fn is_named(self) -> bool {
         is_id_of_name(self.0)

@@ -191,7 +191,9 @@ pub(super) async fn plan(call: Call) -> Answer {
         PlanError::UnknownBackend(backend_id) => {
             Problem::of_reply(Reply::NotFound, &subject(backend_id))
         }
-        PlanError::OtherTag(..) => Problem::new(409, Fault::Client, error),
+        PlanError::OtherTag(..) | PlanError::OtherSpelling(..) => {
+            Problem::new(409, Fault::Client, error)
+        }
         PlanError::TooLarge(_) => Problem::new(422, Fault::Client, error),
     })?
 }

@@ -75,6 +75,9 @@ pub enum PlanError {
     /// The backend has this other tag.
     #[error("{0} has the tag '{1}', which cannot be changed")]
     OtherTag(BackendId, String),
+    /// The backend to add is in the list under the second spelling.
+    #[error("{0}: this server is already listed as backend {1}: use that address")]
+    OtherSpelling(BackendId, BackendId),
     /// No proxy would take the list.
     #[error(transparent)]
     TooLarge(#[from] ListTooLarge),
@@ -94,6 +97,12 @@ pub struct ListTooLarge {
 pub fn changed(now: &[Host], id: BackendId, change: &Change) -> Result<Vec<Host>, PlanError> {
     let mut backends = now.to_vec();
     let at = backends.iter().position(|backend| backend.id == id);
+    let is_listed = |other: &BackendId| now.iter().any(|backend| backend.id == *other);
+    if let (Change::Add { .. }, None) = (change, at)
+        && let Some(listed) = id.other_spelling().filter(is_listed)
+    {
+        return Err(PlanError::OtherSpelling(id, listed));
+    }
     match (change, at) {
         (Change::Add { tag, weight }, None) => backends.push(Host {
             id,

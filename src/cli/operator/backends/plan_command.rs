@@ -86,7 +86,9 @@ fn ask(
     let census = client.run(&request)?;
     request.planned(census).map_err(|error| match error {
         PlanError::UnknownBackend(_) => Failure::not_found(error),
-        PlanError::OtherTag(..) | PlanError::TooLarge(_) => Failure::temporary(error),
+        PlanError::OtherTag(..) | PlanError::OtherSpelling(..) | PlanError::TooLarge(_) => {
+            Failure::temporary(error)
+        }
     })
 }
 

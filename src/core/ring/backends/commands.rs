@@ -55,6 +55,12 @@ pub(crate) fn set_weight(command: SetWeight<'_>, tier: &mut TierState) -> Result
         if id.is_named() && name.is_none() {
             return Err(CommandError::ReservedAddress);
         }
+        if let Some(listed) = id
+            .other_spelling()
+            .and_then(|other| tier.backends().find(other))
+        {
+            return Err(CommandError::OtherSpelling(listed.id));
+        }
         tier.change_backends().add(NewBackend {
             id,
             name,

@@ -162,6 +162,9 @@ pub enum CommandError {
     /// An address in the range of named backends' ids cannot be added.
     #[error("addresses in 100::/64 are reserved: add a named backend as name:HOST")]
     ReservedAddress,
+    /// The server is in the list under this other spelling of its address. A disable of one would leave the other.
+    #[error("this server is already listed as backend {0}: use that address")]
+    OtherSpelling(BackendId),
     /// Another name has the same id.
     #[error("another backend's name has the same hash: choose another name")]
     NameCollision,
