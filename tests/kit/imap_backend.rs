@@ -7,7 +7,7 @@ use std::ops::DerefMut;
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -72,6 +72,11 @@ impl Backend {
     pub fn close_port(&self) {
         let closed = socket::shutdown(self.listener.as_raw_fd(), socket::Shutdown::Read);
         closed.expect("a listening socket");
+    }
+
+    /// Logins go on, but no mailbox opens any more.
+    pub fn lose_storage(&self) {
+        self.door.has_lost_storage.store(true, Ordering::SeqCst);
     }
 
     /// `number`: it says that to anyone who logs in.
@@ -213,6 +218,7 @@ struct Door {
     most: AtomicUsize,
     /// The sessions that are still to hang at STATUS.
     hangs: AtomicUsize,
+    has_lost_storage: AtomicBool,
 }
 
 impl Door {
@@ -346,6 +352,9 @@ impl Talk {
             }
             "LOGIN" | "AUTHENTICATE" => {
                 format!("{tag} OK [CAPABILITY IMAP4rev1 IDLE] Logged in at {number}")
+            }
+            "SELECT" | "EXAMINE" if self.door.has_lost_storage.load(Ordering::SeqCst) => {
+                format!("{tag} NO [UNAVAILABLE] Internal error")
             }
             "ID" => format!("* ID (\"name\" \"Dovecot\")\r\n{tag} OK ID completed."),
             "IDLE" => "+ idling".to_owned(),

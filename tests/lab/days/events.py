@@ -159,15 +159,17 @@ def run_loop(site: Site, loop: str, patch: Callable[[str], None]) -> None:
     """Runs a loop of the manual. Its `ssh` and `homing` enter the proxies, and its `patch-hosts` calls `patch`."""
     hosts = "".join(f"{proxy.address}) pid={proxy.init_pid} ;; " for proxy in site.proxies)
     stubs = {
-        "ssh": f'case $1 in {hosts}esac; shift; nsenter -t "$pid" {NAMESPACES} env PATH={PATH} "$@" </dev/null >&2',
+        "ssh": f'case $1 in {hosts}esac; shift; nsenter -t "$pid" {NAMESPACES} env PATH={PATH} "$@" </dev/null 3>&-',
         "homing": f'exec ssh {site.admin.address} homing "$@"',
-        "patch-hosts": 'echo "$1"; read -r _',
+        "patch-hosts": 'echo "$1" >&3; read -r _',
     }
     with tempfile.TemporaryDirectory() as folder:
         for name, text in stubs.items():
             Path(folder, name).write_text(f"#!/bin/sh\n{text}\n")
             Path(folder, name).chmod(0o755)
         loop = loop.replace("timeout 10m", f"timeout {PATIENCE}").replace("sleep 10", "sleep 2")
+        # Only `patch-hosts` writes to the pipe.
+        loop = f"exec 3>&1 >&2\n{loop}"
         with subprocess.Popen(["sh", "-c", loop], env={"PATH": f"{folder}:{PATH}"}, stdin=subprocess.PIPE,
                               stdout=subprocess.PIPE, text=True) as shell:
             for line in shell.stdout:
