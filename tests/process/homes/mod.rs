@@ -2,6 +2,7 @@
 
 pub mod fixed_homes;
 pub mod home_records;
+pub mod lost_tier;
 pub mod map_safety;
 pub mod migration;
 pub mod new_names;

@@ -14,13 +14,13 @@ use homing_kit::standalone::client::Client;
 use homing_kit::standalone::wait_until;
 use homing_kit::tier::{HEALTH_PORT, IMAP_BACKEND_PORT, Tier};
 
-const PRIMARY: usize = 0;
-const STANDBY: usize = 1;
+pub(super) const PRIMARY: usize = 0;
+pub(super) const STANDBY: usize = 1;
 
 /// A primary and a standby, which a test stops and starts, and the scripts of their tag.
-struct Pair {
+pub(super) struct Pair {
     /// A backend that is down is `None`.
-    tier: Tier<Option<Backend>>,
+    pub(super) tier: Tier<Option<Backend>>,
 }
 
 fn start_backend(site: &Site, number: usize) -> Backend {
@@ -38,7 +38,7 @@ fn install(site: &Site, name: &str, text: &str) {
 
 impl Pair {
     /// Three fenced proxies. `keys` go into the tag's table; `FILES` there is the directory of the test.
-    fn start(keys: &str, running: &[usize]) -> Pair {
+    pub(super) fn start(keys: &str, running: &[usize]) -> Pair {
         let builder = Tier::builder().proxies(3).backends(2, |site, number| {
             running
                 .contains(&number)
@@ -66,11 +66,11 @@ impl Pair {
         Pair { tier }
     }
 
-    fn run(&mut self, backend: usize) {
+    pub(super) fn run(&mut self, backend: usize) {
         self.tier.backends[backend] = Some(start_backend(&self.tier.site, backend));
     }
 
-    fn fail(&mut self, backend: usize) {
+    pub(super) fn fail(&mut self, backend: usize) {
         self.tier.backends[backend].take().unwrap().close_port();
     }
 
@@ -86,12 +86,12 @@ impl Pair {
         (listener, queued.ok())
     }
 
-    fn connect(&self, proxy: usize) -> Client {
+    pub(super) fn connect(&self, proxy: usize) -> Client {
         Client::connect(self.tier.imap(proxy)).0
     }
 
     #[track_caller]
-    fn log_in_at(&self, backend: usize) -> Client {
+    pub(super) fn log_in_at(&self, backend: usize) -> Client {
         let mut client = None;
         wait_until("a login succeeds", || {
             let answer = client.insert(self.connect(2)).ask("a LOGIN ann secret");
@@ -112,7 +112,7 @@ impl Pair {
         });
     }
 
-    fn wait_for_state(&self, backend: usize, state: &str) {
+    pub(super) fn wait_for_state(&self, backend: usize, state: &str) {
         wait_until(state, || {
             let row = |proxy| list(proxy, &["backend", "list"]).swap_remove(backend);
             self.tier
