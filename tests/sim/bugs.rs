@@ -49,6 +49,8 @@ pub enum Bug {
     ReverseCallConfirms,
     /// A joining proxy says DONE before it has the table, as up to 1.2.1.
     DoneAtOnce,
+    /// Every proxy says that it began alone, so no clock counts as that of a ring.
+    RingClockUnknown,
     /// `backend enable` leaves the mark of a failover as it is.
     EnableUnheard,
     /// A backend counts as full without any session.
@@ -152,6 +154,10 @@ impl Bug {
                         line.replace(&level(RingLevel::OWN), &level(RingLevel::V16))
                             .bytes(),
                     );
+                }
+                Bug::RingClockUnknown if word == b"VERSION" => {
+                    kept.extend_from_slice(line.trim_ascii_end());
+                    kept.extend_from_slice(b"\talone\n");
                 }
                 Bug::HashUnsaid if word == b"SYNC" => {
                     let hash = line.iter().rposition(|byte| *byte == b'\t').unwrap_or(0);

@@ -131,9 +131,9 @@ macro_rules! found {
 found! {
     b2010_no_pings: NoPings 2,
     b2012_sync_once: SyncOnce 274,
-    b2014_no_conflict_kick: NoConflictKick 810,
+    b2014_no_conflict_kick: NoConflictKick 122,
     b2014_weak_unreturned: WeakUnreturned 88,
-    b2015_hash_unsaid: HashUnsaid 21,
+    b2015_hash_unsaid: HashUnsaid 30,
     b2016_kills_untold: KillsUntold 45,
     b2017_move_late: MoveLate 95,
     joiner_untold: JoinerUntold 4,

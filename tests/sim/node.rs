@@ -47,6 +47,8 @@ pub struct Node {
     pub dark: bool,
     /// Nanoseconds that its wall clock is off.
     pub skew: i64,
+    /// Nanoseconds for which all its clocks have stood still, as in a paused virtual machine.
+    pub stood_still: u64,
     /// What the next process finds on the disk.
     pub memory: Option<Memory>,
     pub records_file: Option<Vec<u8>>,
@@ -252,6 +254,7 @@ impl Node {
             paused_until: 0,
             dark: false,
             skew,
+            stood_still: 0,
             memory: None,
             records_file: None,
             homes_file: None,
@@ -268,7 +271,7 @@ impl Node {
 
     /// The clocks as this machine shows them. Each has a monotonic clock of its own.
     pub fn clocks(&self, now: u64) -> Now {
-        let wall = WALL_START * SECOND + now;
+        let wall = WALL_START * SECOND + now - self.stood_still;
         Now {
             mono: Mono(self.mono(now)),
             wall: Wall(wall.saturating_add_signed(self.skew) / SECOND),
@@ -278,6 +281,7 @@ impl Node {
 
     fn offset(&self) -> u64 {
         u64::from(self.id.released_form().port()) * 77 * SECOND + u64::from(self.boot)
+            - self.stood_still
     }
 
     fn mono(&self, now: u64) -> u64 {

@@ -62,6 +62,7 @@ mod trace;
 mod upgrades;
 mod vanish;
 mod world;
+mod wrong_clocks;
 
 use bugs::Bug;
 use report::Report;

@@ -84,6 +84,22 @@ impl Backends {
         }
     }
 
+    /// Makes all stamps up to `until` earlier by `seconds`. A command stays later than the settings, which have 0.
+    pub fn backdate(&mut self, until: Wall, seconds: u64) {
+        let of_listed = self.list.iter_mut().flat_map(|backend| {
+            [
+                &mut backend.ordered,
+                &mut backend.ordered_before,
+                &mut backend.emptied,
+            ]
+        });
+        for time in of_listed.chain(self.gone.times.values_mut()) {
+            if (1..=until.0).contains(&time.0) {
+                *time = Wall(time.0.saturating_sub(seconds).max(1));
+            }
+        }
+    }
+
     /// The users of a backend were forgotten.
     pub fn stamp_emptied(&mut self, backend: BackendId, now: Wall) {
         if let Ok(index) = self.position(backend) {

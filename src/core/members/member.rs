@@ -67,6 +67,10 @@ pub struct Member {
     pub desynced_hosts_hash: u32,
     /// [`crate::backends::Backends::changes`] when a SYNC of it last had our hosts hash.
     pub agreed: u64,
+    /// When the proxy was last seen in our ring, by such a SYNC or by a PONG. It knows the commands until then.
+    pub last_contact: Wall,
+    /// By how many seconds its clock was ahead of ours at the last measurement. `None`: there was none.
+    pub clock_lead: Option<i64>,
     /// The proxy's newest SYNC that could not be forwarded, as there is no right.
     pub parked: Option<Sync>,
     /// The proxy is being removed from the ring.
@@ -125,6 +129,8 @@ impl Member {
             highest_sync_seq: 0,
             desynced_hosts_hash: 0,
             agreed: 0,
+            last_contact: Wall(0),
+            clock_lead: None,
             parked: None,
             removed: false,
             last_dialled: None,

@@ -290,6 +290,13 @@ impl Members {
         }
     }
 
+    /// Our clock has missed this many seconds, so the measured clocks of all others are further ahead.
+    pub fn advance_clocks(&mut self, seconds: i64) {
+        for member in &mut self.list {
+            member.clock_lead = member.clock_lead.map(|lead| lead.saturating_add(seconds));
+        }
+    }
+
     /// The sequence number of our next command. Others drop a number that is not above the last, so
     /// after 4 billion commands they would no longer listen; see docs/protocol/ring.md, origins.
     pub fn next_seq(&mut self) -> u32 {

@@ -88,6 +88,7 @@ const TLS_FIELD: &[u8] = b"tls";
 /// The field of VERSION by which a proxy says that it was not in a complete ring yet.
 const JOINING_FIELD: &[u8] = b"joining";
 const RECALLS_FIELD: &[u8] = b"recalls";
+const ALONE_FIELD: &[u8] = b"alone";
 const UPGRADED_FIELD: &[u8] = b"upgraded";
 const STALLED_FIELD: &[u8] = b"stalled";
 
@@ -146,6 +147,9 @@ pub enum Command<'a> {
         joining: Option<JoinKind>,
         /// The sender serves alone since a while ago, from what it had saved: others may remember later commands.
         recalls: bool,
+        /// The sender began alone, has been in no ring since, and does not say `recalls`: it had nothing saved, or its
+        /// saved users have expired.
+        alone: bool,
     },
     /// Second line of both sides.
     Me {

@@ -6,11 +6,11 @@ use memchr::memchr;
 
 use super::fields::{Fields, text, time_of, u64_of};
 use super::{
-    AnswerPart, Broadcast, CONSISTENT_HASHING, Command, Context, Drain, HOMING_FIELD, HandUser,
-    HandUsers, HomesRound, Host, JOINING_FIELD, JoinKind, Load, MAJOR, MAX_LINE, MAX_WEIGHT,
-    MINOR_USER_TIME, MayMove, Moved, Origin, PROTOCOL, Query, RECALLS_FIELD, RecordLine, RingError,
-    Role, RollCall, STALLED_FIELD, Segment, Settings, Stage, Stamps, Sync, TLS_FIELD,
-    UPGRADED_FIELD, quiet, usual,
+    ALONE_FIELD, AnswerPart, Broadcast, CONSISTENT_HASHING, Command, Context, Drain, HOMING_FIELD,
+    HandUser, HandUsers, HomesRound, Host, JOINING_FIELD, JoinKind, Load, MAJOR, MAX_LINE,
+    MAX_WEIGHT, MINOR_USER_TIME, MayMove, Moved, Origin, PROTOCOL, Query, RECALLS_FIELD,
+    RecordLine, RingError, Role, RollCall, STALLED_FIELD, Segment, Settings, Stage, Stamps, Sync,
+    TLS_FIELD, UPGRADED_FIELD, quiet, usual,
 };
 use crate::audit::Invocation;
 use crate::identity::BackendId;
@@ -411,6 +411,7 @@ fn version(fields: Fields<'_>) -> Result<Command<'_>, RingError> {
     let mut is_joining = false;
     let mut kind = JoinKind::Ordinary;
     let mut recalls = false;
+    let mut alone = false;
     while let Some(field) = fields.optional() {
         // Whatever else somebody adds is none of our business.
         let level = field
@@ -425,6 +426,7 @@ fn version(fields: Fields<'_>) -> Result<Command<'_>, RingError> {
             kind = JoinKind::Stalled;
         }
         recalls |= *field == *RECALLS_FIELD;
+        alone |= *field == *ALONE_FIELD;
     }
     Ok(Command::Version {
         minor,
@@ -432,6 +434,7 @@ fn version(fields: Fields<'_>) -> Result<Command<'_>, RingError> {
         tls,
         joining: is_joining.then_some(kind),
         recalls,
+        alone,
     })
 }
 

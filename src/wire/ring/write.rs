@@ -6,8 +6,8 @@ use thiserror::Error;
 
 use super::query::push_text;
 use super::{
-    Broadcast, CONSISTENT_HASHING, Command, Drain, HOMING_FIELD, HandUser, HandUsers, Host,
-    JOINING_FIELD, JoinKind, Load, MAJOR, MAX_LINE, MINOR_OPTIONS, MINOR_STATE, MINOR_TAGS,
+    ALONE_FIELD, Broadcast, CONSISTENT_HASHING, Command, Drain, HOMING_FIELD, HandUser, HandUsers,
+    Host, JOINING_FIELD, JoinKind, Load, MAJOR, MAX_LINE, MINOR_OPTIONS, MINOR_STATE, MINOR_TAGS,
     MINOR_USER_TIME, MemberId, Moved, Origin, PROTOCOL, RECALLS_FIELD, RingLevel, STALLED_FIELD,
     Settings, Sync, TLS_FIELD, UPGRADED_FIELD,
 };
@@ -97,11 +97,13 @@ impl Command<'_> {
                 tls,
                 joining,
                 recalls,
+                alone,
             } => {
                 let fields = [
                     tls.then_some(TLS_FIELD),
                     joining.map(|_| JOINING_FIELD),
                     recalls.then_some(RECALLS_FIELD),
+                    alone.then_some(ALONE_FIELD),
                     (*joining == Some(JoinKind::Upgraded)).then_some(UPGRADED_FIELD),
                     (*joining == Some(JoinKind::Stalled)).then_some(STALLED_FIELD),
                 ];

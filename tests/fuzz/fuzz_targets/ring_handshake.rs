@@ -308,6 +308,7 @@ impl World<'_> {
             tls: version & 32 == 32,
             joining: (version & 8 == 8).then_some(kinds[version as usize % kinds.len()]),
             recalls: version & 16 == 16,
+            alone: version & 4 == 4,
         };
         let me = Command::Me {
             id: who,

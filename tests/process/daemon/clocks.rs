@@ -122,3 +122,28 @@ fn the_status_names_the_proxy_whose_clock_is_wrong_until_it_is_corrected() {
     clocks.step_date(600);
     wait_verdict(0, "Yes");
 }
+
+#[test]
+fn a_proxy_that_returns_with_a_late_clock_leaves_a_disabled_backend_disabled() {
+    let builder = Tier::builder().proxies(2).imap_backends(2);
+    let mut tier = builder.set_path("state_path", "state").start();
+    let backend = tier.backend(0);
+    for command in ["disable", "enable"] {
+        tier.answer(0, &["backend", command, &backend]);
+    }
+    // A stop saves the state.
+    tier.proxies[1].stop_and_start();
+    tier.wait_for_ring();
+    tier.proxies[1].kill();
+    tier.answer(0, &["backend", "disable", &backend]);
+
+    let clocks = ShiftedClocks::new();
+    clocks.step_date(-3600);
+    let command = clocks.apply(tier.proxies[1].site.command());
+    tier.proxies[1].start_again_with(command);
+    tier.wait_for_ring();
+    for user in 0..20 {
+        let (_, answer) = tier.try_login(user % 2, &format!("user{user}"));
+        assert!(answer.ends_with("Logged in at 1"), "{answer}");
+    }
+}

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use crate::Mono;
-use crate::backends::{HostLine, MAX_BACKENDS, MAX_REJECTIONS, NewerSide};
+use crate::backends::{HostLine, MAX_BACKENDS, MAX_REJECTIONS};
 use crate::ring::driver::ConnId;
 use crate::ring::mesh::{Mesh, PeerConnection};
 use crate::ring::tier::TierState;
@@ -186,7 +186,7 @@ fn may_lag(peer: &PeerConnection, now: Mono) -> bool {
     still_joins || (is_first_right(peer, now) && is_in_a_ring(peer))
 }
 
-/// Whether a line is rejected, because its connection [`may_lag`] and it is older than the last command. Counts the
+/// Whether a line that is older than the last command is rejected, because its connection [`may_lag`]. Counts the
 /// rejection.
 pub(super) fn rejects(
     id: ConnId,
@@ -194,8 +194,7 @@ pub(super) fn rejects(
     origin: Option<Origin>,
     tier: &mut TierState,
 ) -> bool {
-    let is_outdated =
-        tier.backends().later(line) == NewerSide::Ours && !tier.backends().is_as_told(line);
+    let is_outdated = !tier.backends().is_as_told(line);
     let mesh = &mut tier.mesh;
     let now = mesh.now().mono;
     if !is_outdated || !mesh.connection(id).is_some_and(|peer| may_lag(peer, now)) {

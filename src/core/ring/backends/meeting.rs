@@ -3,8 +3,9 @@
 //! A proxy of a complete ring knows better than one that joins. Where neither does, as after a power cut, each brings
 //! what it remembers, and the later command counts.
 
-use super::joining::{has_followed, has_just_followed, is_in_a_ring};
-use super::{BackendLines, Fate, announce_gone, contradict, pass_on};
+use super::clocks::{as_oldest, distrusts, overrule};
+use super::joining::{has_followed, has_just_followed};
+use super::{BackendLines, Fate, announce_gone, contradict, pass_on, tell_joiners};
 use crate::Wall;
 use crate::backends::{Announcer, HostLine, Merged, NewerSide, SURE};
 use crate::ring::driver::ConnId;
@@ -45,6 +46,8 @@ impl BackendLines {
         // The settings of another joining proxy do not replace what the ring has sent.
         let is_no_command =
             self.only_follows(tier) && tier.backends().later(&line) == NewerSide::Neither;
+        let is_distrusted = distrusts(id, &tier.mesh);
+        let is_overruled = is_distrusted && self.has_ring_list(tier);
         let exchange = tier.mesh.exchange_mut(id);
         let merged = match exchange.and_then(|exchange| exchange.unnamed_backends.as_mut()) {
             Some(unnamed) => {
@@ -60,7 +63,8 @@ impl BackendLines {
                 }
                 self.merge(&line, SURE, tier)
             }
-            None if is_no_command || is_late => None,
+            None if is_no_command || is_late || is_overruled => None,
+            None if is_distrusted => self.merge(&as_oldest(&line), SURE, tier),
             None => self.merge_by(&line, 0, compares_stamps(id, &tier.mesh), tier),
         };
         let sender = tier.mesh.member_at(id);
@@ -68,10 +72,7 @@ impl BackendLines {
             // A ring learns nothing from this, and may have had a later command when the line arrives.
             Some(Merged::Changed { announcer, .. }) if !tier.is_handshaked() => {
                 let except = sender.filter(|_| announcer == Announcer::Origin);
-                tier.announce_backend_to(host.id, None, |peer| {
-                    peer.is_other_than(except) && !is_in_a_ring(peer)
-                });
-                tier.sync_ring();
+                tell_joiners(host.id, except, tier);
             }
             merged => pass_on(merged, host.id, None, sender, tier),
         }
@@ -99,8 +100,11 @@ impl BackendLines {
         when: Wall,
         tier: &mut TierState,
     ) {
+        let is_distrusted = distrusts(id, &tier.mesh);
         // Commands in a row have stamps that are ahead of the clock, which a proxy takes only from the ring that it joins.
-        let when = if self.only_follows(tier) {
+        let when = if is_distrusted {
+            when.min(Wall(1))
+        } else if self.only_follows(tier) {
             when
         } else {
             when.min(tier.now().wall)
@@ -117,6 +121,13 @@ impl BackendLines {
             .connection(id)
             .is_some_and(|peer| peer.exchange().ignores_backends);
         if is_ignored || !compares_stamps(id, &tier.mesh) {
+            return;
+        }
+        if is_distrusted {
+            // Without the ring's list this proxy cannot tell, and the ring's repair will.
+            if self.has_ring_list(tier) {
+                overrule(id, backend_id, tier);
+            }
             return;
         }
         // One that was removed and added in one second is there.

@@ -5,6 +5,7 @@
 //! | `meeting` | the backends in a handshake, and whose count |
 //! | `joining` | commands that are given while a proxy joins |
 //! | `recall`, `saved` | backends and users of before a restart; what is kept of them |
+//! | `clocks` | proxies that return with a wrong clock |
 //! | `commands` | operators' changes of one backend |
 
 use super::driver::{Change, CommandError, ConnId, Event, Table};
@@ -16,6 +17,7 @@ use crate::{BackendSlot, Mono, Wall};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{Broadcast, Command, Host, MemberId, Origin, RingLevel};
 
+mod clocks;
 pub(crate) mod commands;
 pub(crate) mod joining;
 mod meeting;
@@ -50,6 +52,8 @@ pub(crate) struct BackendLines {
     recall: Recall,
     /// Backends that were saved, which the ring must learn when it is complete.
     saved: Option<SavedBackends>,
+    /// By how many seconds the clock of a complete ring is ahead of ours, once this joining proxy has met one.
+    ring_lead: Option<i64>,
     /// Backends have been emptied since the remembered users were saved.
     has_emptied: bool,
     /// When it was found that this proxy has missed a flush.
@@ -67,6 +71,7 @@ impl BackendLines {
                 Recall::Now
             },
             saved: None,
+            ring_lead: None,
             has_emptied: false,
             missed_flush: None,
         }
@@ -98,7 +103,20 @@ impl BackendLines {
         if joining::skips(id, host.id, origin, &mut tier.mesh) {
             return;
         }
-        if joining::rejects(id, &line, origin, tier) {
+        let is_distrusted =
+            origin.map(|origin| origin.proxy) == sender && clocks::distrusts(id, &tier.mesh);
+        if is_distrusted && !self.has_ring_list(tier) {
+            if let Some(Merged::Changed { .. }) = self.merge(&clocks::as_oldest(&line), SURE, tier)
+            {
+                tell_joiners(host.id, sender, tier);
+            }
+            return;
+        }
+        if is_distrusted && joining::rejects(id, &line, origin, tier) {
+            return clocks::overrule(id, host.id, tier);
+        }
+        let is_older = tier.backends().later(&line) == NewerSide::Ours;
+        if is_older && joining::rejects(id, &line, origin, tier) {
             return contradict(host.id, tier);
         }
         let is_later = tier.backends().later(&line) == NewerSide::Theirs;
@@ -232,8 +250,13 @@ impl BackendLines {
     fn merge(&mut self, line: &HostLine<'_>, agreed: u64, tier: &mut TierState) -> Option<Merged> {
         // In a ring the next line counts, however old its command is: the other members would never agree with one that
         // goes by stamps.
-        let is_in_a_ring = tier.is_handshaked() || self.recall == Recall::Never;
-        self.merge_by(line, agreed, !is_in_a_ring && agreed != SURE, tier)
+        let by_stamps = !self.has_ring_list(tier) && agreed != SURE;
+        self.merge_by(line, agreed, by_stamps, tier)
+    }
+
+    /// Whether this proxy is in a complete ring, or has taken over the list of one.
+    fn has_ring_list(&self, tier: &TierState) -> bool {
+        tier.is_handshaked() || self.recall == Recall::Never
     }
 
     /// As [`BackendLines::merge`]. `by_stamps`: the later command counts.
@@ -330,6 +353,14 @@ fn pass_on(
             tier.sync_ring();
         }
     }
+}
+
+/// Tells a changed backend only to the peers that are in no complete ring.
+fn tell_joiners(backend: BackendId, except: Option<MemberId>, tier: &mut TierState) {
+    tier.announce_backend_to(backend, None, |peer| {
+        peer.is_other_than(except) && !joining::is_in_a_ring(peer)
+    });
+    tier.sync_ring();
 }
 
 /// A proxy has sent an outdated state of this backend. Sends the present one to all.

@@ -47,6 +47,7 @@ impl BackendLines {
             backends,
             gone,
             has_met_ring: false,
+            is_void: false,
         });
     }
 
@@ -54,6 +55,7 @@ impl BackendLines {
     pub fn begin_rejoining(&mut self, tier: &mut TierState) {
         self.recall = Recall::NotYet;
         self.missed_flush = None;
+        self.ring_lead = None;
         let gone = tier.backends().gone().collect();
         self.remember(as_saved(tier.backends()), gone, tier);
     }
@@ -69,8 +71,9 @@ impl BackendLines {
 
     /// Nobody was found. What was saved counts, until another proxy brings something later.
     pub fn begin_alone(&self, tier: &mut TierState) {
-        if self.recall == Recall::NotYet && self.saved.is_some() {
-            let until = tier.now().mono + tier.user_expiry();
+        if self.recall == Recall::NotYet {
+            let users_last = self.saved.as_ref().map(|_| tier.user_expiry());
+            let until = tier.now().mono + users_last.unwrap_or_default();
             tier.mesh.standing_mut().set_begun_alone_until(Some(until));
         }
     }
@@ -103,9 +106,13 @@ impl BackendLines {
             return;
         };
         let count = saved.backends.len() + saved.gone.len();
-        if count > 0 {
-            tier.mesh.log(Event::Recalled(count));
+        if count == 0 {
+            return;
         }
+        if saved.is_void {
+            return tier.mesh.log(Event::NotRecalled(count));
+        }
+        tier.mesh.log(Event::Recalled(count));
         for backend in saved.backends {
             if let Some(Merged::Changed { .. }) = self.merge(&backend.as_line(), SURE, tier) {
                 tier.announce_backend(backend.id, None, None);

@@ -9,7 +9,7 @@ use crate::ring::driver::{ConnId, Level, LocalProxy, Table};
 use crate::ring::mesh::{PeerConnection, PeerVersion};
 use crate::ring::tier::{settings, takes_users};
 use crate::users::Shard;
-use homing_wire::ring::{MINOR_TAGS, RingLevel, Role};
+use homing_wire::ring::{MINOR_TAGS, MemberId, RingLevel, Role};
 
 impl Ring {
     pub(super) fn version_received(&mut self, id: ConnId, version: PeerVersion, offers_tls: bool) {
@@ -31,6 +31,24 @@ impl Ring {
         self.votes.offer(id, &mut tier.mesh);
         tier.mesh.send_joined(id);
         tier.offer_records(id);
+        if !tier.mesh.peer_knows(id, RingLevel::ROLL) {
+            self.offer_table(id);
+        }
+    }
+
+    /// Handles a received ME line. A peer that compares the stamps of backends gets ours only now, because its clock
+    /// may show that they are wrong.
+    pub(super) fn me_received(&mut self, id: ConnId, who: MemberId, time: Option<u64>) {
+        self.tier.mesh.me_received(id, who, time);
+        self.backend_lines.compare_clock(id, &mut self.tier);
+        if self.tier.mesh.peer_knows(id, RingLevel::ROLL) {
+            self.offer_table(id);
+        }
+    }
+
+    /// Sends backends, drains and users to a proxy that this one has dialled.
+    fn offer_table(&mut self, id: ConnId) {
+        let tier = &mut self.tier;
         if tier
             .mesh
             .connection(id)

@@ -100,6 +100,7 @@ impl Ring {
                 tls,
                 joining,
                 recalls,
+                alone,
             } => {
                 // Two that have served alone have sessions of their own, as complete rings have.
                 let is_joining = joining.is_some()
@@ -109,11 +110,12 @@ impl Ring {
                     minor,
                     level,
                     is_joining,
+                    began_alone: recalls || alone,
                     join_kind: joining.filter(|_| level >= RingLevel::HELD_DONE),
                 };
                 self.version_received(id, version, tls);
             }
-            Command::Me { id: who, time } => tier.mesh.me_received(id, who, time),
+            Command::Me { id: who, time } => self.me_received(id, who, time),
             Command::Process(token) => tier.mesh.token_received(id, token),
             Command::Options => tier.mesh.table_received(id),
             Command::Keepalive => {}

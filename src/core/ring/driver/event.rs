@@ -90,6 +90,8 @@ pub enum Event {
     /// The ring has come together without anybody who knows better: it is told about this many backends as they
     /// were saved.
     Recalled(usize),
+    /// The saved state of this many backends seems later than the ring's. It is dropped, because the clocks differ.
+    NotRecalled(usize),
     /// A move took longer than 30 s.
     MoveTimedOut(UserHash, String),
     /// A bulk reset has ended: users moved, backends, nanoseconds.
@@ -283,7 +285,7 @@ impl Event {
             Event::Notice(Notice::CaughtUp | Notice::LeaseGranted | Notice::PromiseHolds) => {
                 Level::Info
             }
-            Event::Notice(Notice::NoVote(_)) => Level::Warning,
+            Event::Notice(Notice::NoVote(_)) | Event::NotRecalled(_) => Level::Warning,
             Event::Notice(Notice::Excluded) => Level::Error,
             Event::Notice(Notice::NotExcluded) => Level::Info,
             Event::Notice(Notice::PromiseVoid(_)) => Level::Error,
@@ -332,7 +334,7 @@ impl Event {
             Event::Refused(..) => "refused",
             Event::Synced(_) | Event::NotSynced => "sync",
             Event::Alone(_) => "alone",
-            Event::Recalled(_) => "recalled",
+            Event::Recalled(_) | Event::NotRecalled(_) => "recalled",
             Event::TwoBackends { .. } => "two backends",
             Event::Repair(_) => "repair",
             Event::Member(..) => "member",
@@ -473,6 +475,11 @@ impl fmt::Display for Event {
             }
             Event::Synced(nanos) => write!(f, "ring is synced ({} ms)", milliseconds(*nanos)),
             Event::NotSynced => f.write_str("ring is not synced"),
+            Event::NotRecalled(count) => write!(
+                f,
+                "backends that are not as they were saved: {count}; they stay as the ring has them, because the \
+                 proxies' clocks differ. Correct the clocks, and check `homing backend list`"
+            ),
             Event::Recalled(count) => write!(
                 f,
                 "backends that are not as they were saved: {count}; the ring is told what they were"

@@ -180,6 +180,7 @@ mod tests {
             tls: false,
             joining: None,
             recalls: false,
+            alone: false,
         });
         peer.accept_version(PeerVersion {
             minor: MINOR,

@@ -5,8 +5,9 @@
 
 use std::time::Duration;
 
+use super::{Mesh, PeerConnection};
 use crate::expiry::Expiry;
-use crate::ring::driver::Now;
+use crate::ring::driver::{ConnId, Now};
 use crate::users::Entry;
 use crate::{Mono, Wall};
 use homing_wire::ring::{Host, Stamps};
@@ -37,6 +38,11 @@ fn apart(time: u64, from: Wall, to: Wall) -> i64 {
     }
 }
 
+/// Whether two clocks that are so many seconds apart count as different.
+pub(crate) fn differs(apart: i64) -> bool {
+    apart.abs() >= SAME
+}
+
 /// What is added to the time of a flush or a removal, by a clock that is so much ahead.
 fn correction(ahead: i64) -> i64 {
     match ahead {
@@ -53,10 +59,7 @@ fn correction(ahead: i64) -> i64 {
 /// The times of users are corrected by the same. Any slack would add up from proxy to proxy, until a user with
 /// sessions has expired at one of them. [`without_gain`] keeps users from living for ever.
 fn whole_correction(ahead: i64) -> i64 {
-    match ahead.abs() {
-        SAME.. => -ahead,
-        _ => 0,
-    }
+    if differs(ahead) { -ahead } else { 0 }
 }
 
 /// What is added to times that a peer says.
@@ -112,6 +115,8 @@ pub(crate) fn host_by_our_clock<'a>(host: &Host<'a>, correction: Correction) -> 
 /// What is known of a peer's clock.
 #[derive(Debug, Default)]
 pub(crate) struct PeerClock {
+    /// By how many seconds it is ahead of ours. `None`: the peer has not shown it.
+    lead: Option<i64>,
     correction: Correction,
     /// When a PING is due that measures it again.
     measure_at: Option<Mono>,
@@ -120,6 +125,10 @@ pub(crate) struct PeerClock {
 impl PeerClock {
     pub fn correction(&self) -> Correction {
         self.correction
+    }
+
+    pub fn lead(&self) -> Option<i64> {
+        self.lead
     }
 
     pub(super) fn measure_at(&self) -> Option<Mono> {
@@ -137,6 +146,7 @@ impl PeerClock {
         if ago > ROUNDING.cast_unsigned() && still_fits && before.whole.abs() > ahead.abs() {
             ahead = -before.whole;
         }
+        self.lead = Some(ahead);
         self.correction = Correction::of(ahead);
         let is_corrected = self.correction != Correction::default();
         self.measure_at = Some(now.mono + MEASURE_AGAIN);
@@ -146,6 +156,60 @@ impl PeerClock {
     /// The peer's PONG shows no clock.
     pub(super) fn stop_measuring(&mut self) {
         self.measure_at = None;
+    }
+}
+
+/// Time that this proxy's clocks have missed, as in a paused virtual machine.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LostTime {
+    /// How long the pause was, at most.
+    pub seconds: u64,
+    /// Stamps up to this one are from before the pause.
+    pub last_stamp: Wall,
+}
+
+impl Mesh {
+    /// Returns the time that a peer's clock has gained on ours since their last contact, by its ME. Each gain is
+    /// returned once, for whichever peer shows it first.
+    pub fn take_lost_time(&mut self, id: ConnId) -> Option<LostTime> {
+        let peer = self.connection(id)?;
+        let (who, lead) = peer.member().zip(peer.clock_lead())?;
+        let member = self.members.get(who)?;
+        // Only neighbours are measured. Any other member presumably had their time.
+        let measured = self.members.iter().filter_map(|other| other.clock_lead);
+        let gain = lead.saturating_sub(member.clock_lead.or(measured.max())?);
+        if gain <= ROUNDING {
+            return None;
+        }
+        // A stamp may come from a clock that is a little ahead.
+        let last_stamp = Wall(member.last_contact.0 + SAME.cast_unsigned());
+        self.members.advance_clocks(gain);
+        Some(LostTime {
+            seconds: gain.saturating_add(ROUNDING).cast_unsigned(),
+            last_stamp,
+        })
+    }
+
+    /// Takes the clock that a peer has just shown as its usual one.
+    pub fn note_clock(&mut self, id: ConnId) {
+        let Some(peer) = self.connection(id) else {
+            return;
+        };
+        if let Some((who, lead)) = peer.member().zip(peer.clock_lead())
+            && let Some(member) = self.members.get_mut(who)
+        {
+            member.clock_lead = Some(lead);
+        }
+    }
+
+    /// A neighbour has shown by PONG that it is in our ring, and what its clock is.
+    pub(super) fn note_contact(&mut self, id: ConnId) {
+        let peer = self.connection(id).filter(|peer| peer.is_established());
+        let who = peer.and_then(PeerConnection::member);
+        if let Some(member) = who.and_then(|who| self.members.get_mut(who)) {
+            member.last_contact = self.now.wall;
+            self.note_clock(id);
+        }
     }
 }
 

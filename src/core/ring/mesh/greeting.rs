@@ -92,12 +92,14 @@ impl Mesh {
         peer.begin_greeting();
         let is_dialler = peer.is_dialler();
         let offers_tls = self.limits.tls != Tls::Off && !peer.is_secure();
+        let recalls = self.standing.recalls(self.now.mono);
         let version = Command::Version {
             minor: MINOR,
             homing: RingLevel::OWN as u32,
             tls: offers_tls,
             joining: self.join_kind(),
-            recalls: self.standing.recalls(self.now.mono),
+            recalls,
+            alone: self.standing.began_alone() && !recalls,
         };
         let me = Command::Me {
             id: self.me(),

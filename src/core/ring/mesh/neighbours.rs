@@ -94,6 +94,14 @@ impl Mesh {
 
     /// A SYNC of this member has had our hosts hash. If it is a neighbour that was joining, it has caught up.
     pub fn note_agreement(&mut self, who: MemberId) {
+        // Also where it is no neighbour yet: its next line may be an operator's command.
+        let is_distrusted =
+            |peer: &PeerConnection| peer.exchange().is_distrusted && peer.member() == Some(who);
+        for id in self.connections.ids(is_distrusted) {
+            if let Some(exchange) = self.exchange_mut(id) {
+                exchange.is_distrusted = false;
+            }
+        }
         for id in [self.left, self.right].into_iter().flatten() {
             if let Some(peer) = self.connections.get_mut(id)
                 && peer.member() == Some(who)

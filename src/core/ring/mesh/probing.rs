@@ -105,6 +105,7 @@ impl Mesh {
             return;
         };
         let member = peer.member();
+        self.note_contact(id);
         if let Some((member, ahead)) = member.zip(pong.ahead) {
             self.log(Event::Corrected(member, ahead));
         }

@@ -96,14 +96,18 @@ impl Standing {
         self.needs_majority
     }
 
-    /// This proxy has begun alone with what it had saved. Until then users may be left that no other proxy has
-    /// compared with its own.
+    /// This proxy has begun alone. Until then saved users may be left that no other proxy has compared with its own.
     pub fn begun_alone_until(&self) -> Option<Mono> {
         self.begun_alone_until
     }
 
     pub fn set_begun_alone_until(&mut self, until: Option<Mono>) {
         self.begun_alone_until = until;
+    }
+
+    /// Whether this proxy has begun alone, and has been in no ring with others since.
+    pub fn began_alone(&self) -> bool {
+        self.begun_alone_until.is_some()
     }
 
     /// Whether [`Standing::begun_alone_until`] is still to come.

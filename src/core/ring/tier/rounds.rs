@@ -346,6 +346,7 @@ impl Rounds {
             SyncVerdict::Forward => {
                 if sync.hosts_hash == hosts_hash {
                     member.agreed = backends.changes();
+                    member.last_contact = now.wall;
                     mesh.note_agreement(sync.proxy);
                 }
                 let onward = Sync {

@@ -405,6 +405,7 @@ fn versions_and_options() {
             tls: false,
             joining: None,
             recalls: false,
+            alone: false,
         })
     );
     let kind = |line| match version(line) {

@@ -108,16 +108,17 @@ fn a_handshake_line() -> BoxedStrategy<(Command<'static>, Stage)> {
         (
             any::<u32>(),
             any::<u32>(),
-            any::<[bool; 2]>(),
+            any::<[bool; 3]>(),
             prop::option::of(a_join_kind())
         )
-            .prop_map(|(minor, homing, [tls, recalls], joining)| {
+            .prop_map(|(minor, homing, [tls, recalls, alone], joining)| {
                 let version = Command::Version {
                     minor,
                     homing,
                     tls,
                     joining,
                     recalls,
+                    alone,
                 };
                 (version, Stage::Version)
             }),

@@ -41,6 +41,8 @@ pub(crate) struct PeerVersion {
     pub level: RingLevel,
     /// The peer was in no complete ring. It has what it remembers and, if it has served alone, sessions.
     pub is_joining: bool,
+    /// The peer began alone, and has been in no ring with others since.
+    pub began_alone: bool,
     /// How the peer joins. `None`: it does not, or its level does not say.
     pub join_kind: Option<JoinKind>,
 }
@@ -79,6 +81,8 @@ pub(crate) struct Exchange {
     pub awaited_commands: BTreeSet<(MemberId, u32)>,
     /// A SYNC of the peer has had our hosts hash.
     pub has_agreed: bool,
+    /// The peer joins with a clock that differs from a complete ring's, and no SYNC of it has agreed yet.
+    pub is_distrusted: bool,
     /// How many outdated lines about each backend were rejected while one side was joining.
     pub rejections: BTreeMap<BackendId, u8>,
     /// The peer has been sent our backends, so that users follow.
@@ -284,6 +288,11 @@ impl PeerConnection {
     }
 
     /// As in [`PeerVersion`].
+    pub fn began_alone(&self) -> bool {
+        self.version.began_alone
+    }
+
+    /// As in [`PeerVersion`].
     pub fn join_kind(&self) -> Option<JoinKind> {
         self.version.join_kind
     }
@@ -305,6 +314,11 @@ impl PeerConnection {
     /// What is added to the times that the peer says.
     pub fn correction(&self) -> Correction {
         self.clock.correction()
+    }
+
+    /// By how many seconds the peer's clock is ahead of ours. Negative: it is behind. `None`: it has not shown it.
+    pub fn clock_lead(&self) -> Option<i64> {
+        self.clock.lead()
     }
 
     /// The notes of the parts above the mesh. No rule of the connection depends on them.
