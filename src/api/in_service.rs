@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use homing_wire::admin::{Host, PairRole};
+use homing_wire::identity::BackendId;
 
 /// Whether a backend gets new users.
 pub fn takes_users(backend: &Host) -> bool {
@@ -13,6 +14,12 @@ pub fn takes_users(backend: &Host) -> bool {
 pub fn tags_in_service(backends: &[Host]) -> BTreeSet<Vec<u8>> {
     let serving = backends.iter().filter(|backend| takes_users(backend));
     serving.map(|backend| backend.tag.clone()).collect()
+}
+
+/// Whether a backend has users, although no backend of its tag takes any.
+pub fn has_stranded_users(backends: &[Host], id: BackendId) -> bool {
+    let own = backends.iter().find(|backend| backend.id == id);
+    own.is_some_and(|own| own.users > 0 && !tags_in_service(backends).contains(&own.tag))
 }
 
 /// The tags that a change has left without such a backend.

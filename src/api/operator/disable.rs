@@ -18,6 +18,9 @@ pub struct DisableBackends {
     pub backends: Vec<BackendId>,
     /// Makes a remark for each backend that has gone down.
     pub verbose: bool,
+    /// Client and daemon both know the flush of a range. An older client could not read that step.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub flushes_ranges: bool,
 }
 
 impl Operation for DisableBackends {
@@ -39,10 +42,9 @@ impl Operation for DisableBackends {
             proxy.remark(&format!("{}: down", done.address));
         }
         let listed = proxy.hosts().await?;
-        let has_ranges = proxy.features()?.flushes_ranges;
         let are_neighbours = |first: &BackendId, next: &BackendId| {
             let is_between = |row: &Host| *first < row.id && row.id < *next;
-            has_ranges && first < next && !listed.iter().any(is_between)
+            self.flushes_ranges && first < next && !listed.iter().any(is_between)
         };
         let mut flushes = Vec::new();
         for range in Vec::from_iter(self.backends.chunk_by(are_neighbours)) {

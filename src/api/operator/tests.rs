@@ -10,6 +10,7 @@ use super::backends::{BackendChange, ChangeBackend};
 use super::conversation::{Conversation, block_on};
 use super::disable::DisableBackends;
 use super::drain::Pace;
+use super::flush::Flush;
 use super::homes::wait_for;
 use super::progress::Resumed;
 use super::restore::RestoreBackends;
@@ -18,6 +19,7 @@ use super::suspensions::SuspendUser;
 use super::users::{KickUser, Kicked};
 use crate::dump::Dump;
 use crate::features::Features;
+use crate::in_service::has_stranded_users;
 use crate::names::WrittenName;
 use crate::response::{ReadError, Response};
 use homing_core::Mono;
@@ -355,11 +357,38 @@ fn nobody_moves_unless_all_backends_have_gone_down() {
     let disable = DisableBackends {
         backends: vec![BACKEND, [10, 0, 0, 2].into()],
         verbose: false,
+        flushes_ranges: true,
     };
     let reply = block_on(disable.run(&mut proxy)).expect("a reply");
     assert_eq!(reply.expect_err("a rejection").len(), 2);
     proxy.said.retain(|word| word != "HOST-LIST");
     assert_eq!(proxy.said, ["HOST-DOWN", "HOST-DOWN"]);
+}
+
+/// Runs a request as a client has sent it, at two backends that keep their users. Returns the flushes and the commands.
+fn disable_both(request: &str) -> (Vec<Flush>, String) {
+    let mut proxy = Scripted::new(|said: &[String]| match said.last()?.as_str() {
+        "HOST-LIST" => Some("10.0.0.1\t100\t3\tt\tD\t5\n10.0.0.2\t100\t0\tt\tD\t5\n"),
+        "HOST-DOWN" | "HOST-RESET-USERS" => Some("OK"),
+        "HOMING-SESSIONS" => Some("OK\t0"),
+        _ => Some(""),
+    });
+    let disable: DisableBackends = serde_json::from_str(request).unwrap();
+    let flushes = block_on(disable.run(&mut proxy)).expect("a reply");
+    (flushes.unwrap(), String::from_utf8(proxy.sent).unwrap())
+}
+
+#[test]
+fn only_a_client_that_knows_the_flush_of_a_range_is_told_of_one() {
+    let old = r#"{"backends":["10.0.0.1","10.0.0.2"],"verbose":false}"#;
+    let (_, sent) = disable_both(old);
+    assert_eq!(sent.matches("HOST-RESET-USERS").count(), 2, "{sent}");
+    assert!(!sent.contains("to="), "{sent}");
+    let (flushes, sent) = disable_both(&old.replace('}', r#","flushes_ranges":true}"#));
+    assert_eq!(sent.matches("HOST-RESET-USERS").count(), 1, "{sent}");
+    assert!(sent.contains("to=10.0.0.2"), "{sent}");
+    let is_open = |last| has_stranded_users(&flushes[1].after, [10, 0, 0, last].into());
+    assert_eq!([is_open(1), is_open(2)], [true, false]);
 }
 
 /// Each answer of the script takes a second.

@@ -43,7 +43,7 @@ impl ProxyWarning {
                 "changed settings are not in force until an upgrade or a restart: {}",
                 first_few(settings, ", ")
             ),
-            next_command: "homing reload".to_owned(),
+            next_command: "homing upgrade".to_owned(),
         })
     }
 }

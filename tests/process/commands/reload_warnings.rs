@@ -103,7 +103,7 @@ fn a_setting_that_needs_an_upgrade_is_noted_at_every_proxy_until_it_is_in_force(
     wait_verdict(&tier, 0, NOTE, false);
     reload(format!("hostname = 'mail.example.org'\n{}", site.text()));
     tier.wait_status(&format!(
-        "proxy {}: changed settings are {NOTE}: hostname",
+        "proxy {}: changed settings are {NOTE}: hostname. Next: homing upgrade",
         tier.proxy(1)
     ));
     tier.proxies[1].upgrade();

@@ -13,6 +13,7 @@ use crate::operator::display::sessions;
 use crate::operator::failure::{Code, Failure, Outcome};
 use crate::operator::{Done, connect};
 use homing_api::Response;
+use homing_api::in_service::has_stranded_users;
 use homing_api::operator::backends::BackendChange;
 use homing_api::operator::disable::DisableBackends;
 use homing_api::operator::drain::Pace;
@@ -80,9 +81,13 @@ pub(crate) fn disable(common: &AdminOptions, target: &Target<'_>) -> Done {
     let request = DisableBackends {
         backends: target.ids(|| client.hosts())?,
         verbose: common.reports_changes(),
+        flushes_ranges: client.features()?.flushes_ranges,
     };
     match client.run(&request)? {
         Ok(flushes) => {
+            for (&backend, flush) in request.backends.iter().zip(&flushes) {
+                warn_if_open(backend, flush);
+            }
             let targets = request.backends.into_iter().map(Some);
             print(common, &mut client, targets.zip(flushes).collect())
         }
@@ -91,6 +96,16 @@ pub(crate) fn disable(common: &AdminOptions, target: &Target<'_>) -> Done {
             let changes = Changes::of(&request.backends, &BackendChange::Down, replies)?;
             Ok(changes.remark(common.verbose))
         }
+    }
+}
+
+/// Warns if a tag's last backend has kept its users. Only an older proxy with fencing calls that a success.
+fn warn_if_open(backend: BackendId, flush: &Flush) {
+    if flush.ended.reply == Response::OK && has_stranded_users(&flush.after, backend) {
+        eprintln!(
+            "homing: warning: {backend} still has users, who can log in there: an older Homing keeps the users of a \
+             tag's last backend. Repeat the command at an upgraded proxy"
+        );
     }
 }
 
