@@ -363,6 +363,11 @@ declare_settings! {
     /// more. 0: there is no limit but the backends' own.
     mail_max_userip_connections: usize = "100", Live, range(0, 100_000);
 
+    /// How long a logged-in client's connection is idle before the first TCP keepalive probe, at least. Each probe
+    /// wakes a phone. A longer time spares its battery, and keeps the sessions of vanished clients for longer. A change
+    /// applies to new sessions.
+    mail_client_keepalive: Duration = "3 min", Live, range(60, 14_400);
+
     /// Maximum number of logins of mail clients in progress at one port of a backend, from this proxy. The others wait for their
     /// turn, for 30 s at most. 0: no limit.
     mail_backend_max_logins: usize = "500", Live, range(0, 1_000_000);

@@ -200,7 +200,7 @@ pub struct LiveSession {
     pub position: ListPosition,
     /// When the session began.
     pub since: Mono,
-    /// When bytes last went either way.
+    /// When bytes last went either way, or the client last took some of a download.
     active: AtomicU64,
     /// The number of its [`Activity`].
     under_way: AtomicU8,

@@ -7,8 +7,9 @@ use homing_os::tcp;
 use homing_tls::Stream;
 
 use crate::registry::LiveSession;
-use crate::sockets::keepalive::{SEND_LIMIT, keep_alive, probe_window};
+use crate::sockets::keepalive::{SEND_LIMIT, keep_alive, keep_client_alive, probe_window};
 use crate::sockets::lingering::untaken;
+use crate::thread::client_end::ClientEnd;
 use crate::thread::context::SessionContext;
 
 /// From this age on the kernel looks whether a session's backend is still there. Short sessions are spared the calls.
@@ -40,7 +41,7 @@ impl DeliveryWatch {
     /// Has the kernel watch both peers, once the session `live` has lasted for [`LASTING`].
     pub fn keep_alive_if_lasting(
         &mut self,
-        client: &Stream,
+        client: &ClientEnd,
         backend: &Stream,
         live: &LiveSession,
         context: &SessionContext<'_>,
@@ -49,7 +50,8 @@ impl DeliveryWatch {
             return;
         }
         self.is_kept_alive = true;
-        keep_alive(context.io.fd(client.sock));
+        let idle = client.service.config.mail_client_keepalive;
+        keep_client_alive(context.io.fd(client.stream.sock), idle);
         let socket = context.io.fd(backend.sock);
         keep_alive(socket);
         // With fencing the socket has a shorter limit from its start, which only the driver may lift.

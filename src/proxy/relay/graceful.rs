@@ -47,13 +47,12 @@ impl Relay {
         self.pass_plain(held, context)
     }
 
-    /// Whether nothing is under way, in the dialogue or on the wire. `is_graceful`: there is time to be sure.
+    /// Whether the session is quiet as the ring judges it, and the backend has all commands. `is_graceful`: there is time
+    /// to be sure. Bytes for the client delay the end only while it takes them: it still gets them after the close.
     fn is_quiet(&self, is_graceful: bool, context: &SessionContext<'_>) -> bool {
-        self.entered.live().is_quiet(context.now, is_graceful)
-            && self
-                .sockets()
-                .iter()
-                .all(|end| untaken(end, context.io) == 0)
+        let needs_pause = is_graceful || untaken(&self.client.stream, context.io) > 0;
+        self.entered.live().is_quiet(context.now, needs_pause)
+            && untaken(&self.backend, context.io) == 0
     }
 
     /// Decides the next step within `grace`. The caller asks again in each tick.

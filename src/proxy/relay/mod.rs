@@ -7,6 +7,7 @@
 //! | `session` | the session, and what its thread asks of it |
 //! | `traffic` | passes bytes on, by copy or by splice |
 //! | `delivery` | watches whether the backend acknowledges them |
+//! | `download` | whether the client still takes them |
 //! | `observation` | counts them, and traces them |
 //! | `id_watch` | the log line for an `ID` after the login |
 //! | `probing` | whether a backend without a greeting still completes commands |
@@ -16,6 +17,7 @@
 //! | `moving` | the session as a value for the next process |
 
 mod delivery;
+mod download;
 mod ending;
 mod graceful;
 mod graceful_step;

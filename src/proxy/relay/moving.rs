@@ -130,6 +130,7 @@ impl Relay {
             client: ClientEnd::new(service, key, client, buffers),
             backend,
             delivery: DeliveryWatch::default(),
+            taken: 0,
             user: context.placement.user_of(about),
             extras: moved.typed.map(|name| RelayExtras::with_typed(name.into())),
             mechanism: mechanism(moved.mechanism),

@@ -141,6 +141,8 @@ pub(crate) struct Relay {
     pub(super) scanner: Scanner,
     pub(super) client_flow: ClientFlow,
     pub(super) delivery: DeliveryWatch,
+    /// The bytes that the client had taken at the last look, modulo 2^32.
+    pub(super) taken: u32,
     /// The user's key in the user table. `None`: the user is not placed.
     pub(super) user: Option<UserKey>,
     pub(super) place: PlaceState,
@@ -173,6 +175,7 @@ impl Relay {
             scanner: login.scanner,
             client_flow: ClientFlow::Unused,
             delivery: DeliveryWatch::default(),
+            taken: 0,
             user: login.user,
             place: PlaceState::Settled,
             refreshed: clock::wall().0 as u32,
@@ -235,6 +238,7 @@ impl Relay {
     /// Handles the expiry of the session's timer.
     pub fn tick(&mut self, context: &mut SessionContext<'_>) -> ControlFlow<RelayEnd> {
         self.count_bytes(context);
+        self.note_download(context);
         let sockets = Sockets {
             client: &self.client.stream,
             backend: Some(&self.backend),
@@ -253,7 +257,7 @@ impl Relay {
         }
         let live = self.entered.live();
         self.delivery
-            .keep_alive_if_lasting(&self.client.stream, &self.backend, live, context);
+            .keep_alive_if_lasting(&self.client, &self.backend, live, context);
         if self.delivery.has_timed_out(&self.backend, live, context) && !self.awaits_only_probe() {
             return self.end_for_silent_backend(context);
         }

@@ -89,6 +89,7 @@ pub(super) static TOPICS: [Topic; 16] = [
             key::mail_unlimited_networks,
             key::brute_force,
             key::mail_max_userip_connections,
+            key::mail_client_keepalive,
             key::mail_close_on_failure,
         ],
     },

@@ -14,5 +14,6 @@ pub mod mail_proxy;
 pub mod nginx;
 pub mod postfix_beside_dovecot;
 pub mod refusals;
+pub mod slow_phones;
 pub mod tags;
 pub mod user_names;

@@ -10,11 +10,13 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import crowd
 from hosts import MAIL_MOUNT, NAMESPACES, PATH, PATIENCE, Backend, expect, wait_for
 from judge import Event, Page, Whose
+from phones import Phone
 from production import CONFIG, PASSDB, QUIET, SYSTEM_PASSDB, TRUST_AS_LOGINS_DO, Site, block
 
 NOBODY, BACKEND, EVERYBODY = Whose
@@ -179,8 +181,11 @@ def run_loop(site: Site, loop: str, patch: Callable[[str], None]) -> None:
 
 
 @event(sessions_end=EVERYBODY, users_move=EVERYBODY)
-def patch_night(site: Site, _backend: Backend) -> None:
-    """The manual's loops reboot each backend, as a rack of its own, and restart each proxy."""
+def patch_night(site: Site, first: Backend) -> None:
+    """The manual's loops reboot each backend, as a rack of its own, and restart each proxy.
+
+    At the first backend three users have a vanished phone beside one in IDLE, and one user has a slow phone.
+    """
     racks = {f"{backend.address}-{backend.address}": backend for backend in site.backends}
     proxies = {proxy.address: proxy for proxy in site.proxies}
 
@@ -193,8 +198,20 @@ def patch_night(site: Site, _backend: Backend) -> None:
 
     loop = block("docs/operate/maintenance.md", "bash", "for rack in")
     # The reboot has lasted until the checks noticed it.
-    loop = loop.replace("20m", "5s").replace("sleep 60", "sleep 1")
-    run_loop(site, re.sub("for rack in .*;", f"for rack in {' '.join(racks)};", loop), reboot)
+    loop = loop.replace("20m", "40s").replace("sleep 60", "sleep 1")
+    slow, *owners = crowd.NAMES[:4]
+    site.move({slow, *owners}, first)
+    vanished = [Phone(name, site.tls) for name in owners]
+    for phone in vanished:
+        phone.vanish_in_idle()
+    with ThreadPoolExecutor() as pool:
+        uses = [pool.submit(Phone(name, site.tls).return_after_idle, name) for name in owners]
+        uses.append(pool.submit(Phone(slow, site.tls).fetch_slowly_and_delete))
+        run_loop(site, re.sub("for rack in .*;", f"for rack in {' '.join(racks)};", loop), reboot)
+    for use in uses:
+        use.result()
+    for phone in vanished:
+        phone.hang_up()
     loop = block("docs/operate/maintenance.md", "bash", "for proxy in").replace("--wait", "--within 10s --wait")
     run_loop(site, loop, lambda address: proxies.pop(address).run("systemctl restart homing"))
     expect(not racks and not proxies, f"the loops have left out {[*racks, *proxies]}")
