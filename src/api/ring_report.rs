@@ -55,6 +55,12 @@ pub struct RingReport {
     /// The mailboxes of another name that the auth service has chosen for the named user. Absent if none is known.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub mailboxes: BTreeSet<String>,
+    /// The time of the named user's last successful login, with the list of failures. Absent if none is remembered.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_login: Option<u64>,
+    /// The time since which `failures` is complete. Earlier ones may be only in the log. Older proxies do not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failures_since: Option<u64>,
     /// Backends that the auth service has named, with their numbers of such sessions. Each proxy adds its own.
     /// Only a question with the limit 0 gets this, and not from older proxies.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -191,6 +197,8 @@ impl RingReport {
             unanswered: Vec::new(),
             serves_dovecot: false,
             mailboxes: BTreeSet::new(),
+            last_login: None,
+            failures_since: None,
             fixed: Vec::new(),
         }
     }
@@ -323,6 +331,8 @@ impl Answers {
             all.deliveries.extend(report.deliveries);
             all.mailboxes.extend(report.mailboxes);
             all.serves_dovecot |= report.serves_dovecot;
+            all.last_login = all.last_login.max(report.last_login);
+            all.failures_since = all.failures_since.max(report.failures_since);
             all.fixed.extend(report.fixed);
             if !report.truncated.is_empty() {
                 all.truncated.push(proxy.to_string());

@@ -57,6 +57,13 @@ pub enum Reason {
     Backend(Trouble),
     /// Auth or the backend has refused the user: mostly the name or the password is wrong.
     Credentials,
+    /// The user has too many sessions, here or at the backend.
+    UserLimit {
+        /// The backend has called it a temporary failure.
+        is_temporary: bool,
+    },
+    /// The user is refused with a code that does not blame the password, as for `nologin`.
+    Denied,
     /// The client has tried to log in without the TLS that it needs.
     ClientNoTls,
     /// The user does not reach its home.
@@ -94,8 +101,11 @@ impl Reason {
             Reason::Backend(Trouble::NoTls) => "backend_no_tls",
             Reason::Backend(Trouble::Connection) => "backend_connection",
             Reason::Backend(Trouble::Placement) => "not_placed",
-            Reason::Backend(Trouble::Other) => "backend_other",
-            Reason::Credentials => "credentials",
+            // Scripts know a limit by these two words.
+            Reason::Backend(Trouble::Other) | Reason::UserLimit { is_temporary: true } => {
+                "backend_other"
+            }
+            Reason::Credentials | Reason::Denied | Reason::UserLimit { .. } => "credentials",
             Reason::ClientNoTls => "client_no_tls",
             Reason::Home(fault) => fault.word(),
             Reason::Fenced => "fenced",
@@ -110,6 +120,8 @@ impl Reason {
     pub fn is_ours(self) -> bool {
         match self {
             Reason::Credentials
+            | Reason::UserLimit { .. }
+            | Reason::Denied
             | Reason::ClientNoTls
             | Reason::ClientLeft
             | Reason::ClientRequest => false,
@@ -149,6 +161,10 @@ impl Reason {
             Reason::Backend(Trouble::Placement) => "the user could not be placed",
             Reason::Backend(Trouble::Other) => "the backend failed",
             Reason::Credentials => "refused, mostly a wrong name or password",
+            Reason::UserLimit { .. } => {
+                "the user has too many sessions (mail_max_userip_connections)"
+            }
+            Reason::Denied => "the login is denied for another reason than a wrong password",
             Reason::ClientNoTls => "the client did not use TLS",
             Reason::Home(fault) => fault.text(),
             Reason::Fenced => "this proxy was fenced",
@@ -239,9 +255,23 @@ pub struct Failures {
     counters: BTreeMap<Reason, Counter>,
     /// Failures since the start, by [`HomeFault`].
     not_home: [u64; HomeFault::ALL.len()],
+    complete_since: Wall,
 }
 
 impl Failures {
+    /// Empty lists of a process that has started at this time.
+    pub fn new(start: Wall) -> Failures {
+        Failures {
+            complete_since: start,
+            ..Failures::default()
+        }
+    }
+
+    /// The lists have every failure after this time. Earlier ones were pushed out, or happened before the start.
+    pub fn complete_since(&self) -> Wall {
+        self.complete_since
+    }
+
     /// A login has failed.
     pub fn add(&mut self, mut failure: Failure, wall: Wall, mono: Mono) {
         if let Reason::Home(fault) = failure.reason {
@@ -258,8 +288,11 @@ impl Failures {
         };
         let known = list.iter().position(|it| it.failure.is_same(&failure));
         let known = known.and_then(|at| list.remove(at));
-        if known.is_none() && list.len() >= KEPT_MAX {
-            make_room(list);
+        if known.is_none()
+            && list.len() >= KEPT_MAX
+            && let Some(dropped) = make_room(list)
+        {
+            self.complete_since = self.complete_since.max(dropped.last);
         }
         list.push_back(Kept {
             failure,
@@ -340,16 +373,14 @@ fn cut(text: &mut String) {
 }
 
 /// Takes out the oldest failure of the client that has the most.
-fn make_room(list: &mut VecDeque<Kept>) {
+fn make_room(list: &mut VecDeque<Kept>) -> Option<Kept> {
     let mut counts: BTreeMap<Option<IpAddr>, usize> = BTreeMap::new();
     for kept in &*list {
         *counts.entry(kept.failure.client).or_default() += 1;
     }
     let most = counts.values().max().copied();
     let loses = |kept: &Kept| counts.get(&kept.failure.client).copied() == most;
-    if let Some(at) = list.iter().position(loses) {
-        list.remove(at);
-    }
+    list.remove(list.iter().position(loses)?)
 }
 
 #[cfg(test)]
@@ -443,6 +474,17 @@ mod tests {
         assert_eq!(failures.recent(at(100_000).1), []);
         // The list keeps them.
         assert_eq!(failures.last().count(), 2);
+    }
+
+    #[test]
+    fn the_lists_are_complete_since_the_last_failure_that_was_pushed_out() {
+        let mut failures = Failures::new(at(0).0);
+        for second in 1..=KEPT_MAX as u64 + 10 {
+            let expected = second.saturating_sub(KEPT_MAX as u64);
+            let (wall, mono) = at(second);
+            failures.add(failure(&format!("x{second}"), 1, DEAD), wall, mono);
+            assert_eq!(failures.complete_since(), at(expected).0);
+        }
     }
 
     #[test]

@@ -32,6 +32,8 @@ impl Reason {
     pub fn fault(self) -> Option<Fault> {
         Some(match self {
             Reason::Credentials
+            | Reason::UserLimit { .. }
+            | Reason::Denied
             | Reason::ClientNoTls
             | Reason::ClientLeft
             | Reason::ClientRequest => return None,

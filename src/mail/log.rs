@@ -173,15 +173,23 @@ pub enum Level {
 }
 
 impl Event {
-    /// Whether a backend has refused a user with too many sessions. Dovecot 2.3 gives that the response code of a
+    /// Whether the user was refused for too many sessions. Dovecot gives that various response codes, also that of a
     /// temporary failure, so only the setting in its text tells them apart.
     pub fn is_user_limit(&self) -> bool {
-        match self {
-            Event::Again { why, .. } | Event::Failed { why, .. } => {
-                why.contains("mail_max_userip_connections")
-            }
-            _ => false,
-        }
+        let text = match self {
+            Event::Refused {
+                cause: Cause::Limit,
+                ..
+            } => return true,
+            Event::Refused {
+                cause: Cause::Other,
+                words,
+                ..
+            } => words,
+            Event::Again { why, .. } | Event::Failed { why, .. } => why,
+            _ => return false,
+        };
+        text.contains("mail_max_userip_connections")
     }
 
     /// The event's log level.

@@ -55,8 +55,14 @@ impl ThreadLink {
         &self.proxy.counts
     }
 
-    pub fn is_banned(&self, client: IpAddr) -> bool {
-        self.proxy.banned.has(client)
+    /// Whether this client is banned. If so, it is counted and logged, and the caller must close its connection.
+    pub fn rejects_banned(&self, client: IpAddr) -> bool {
+        let is_banned = self.proxy.banned.has(client);
+        if is_banned {
+            self.counts().reject_banned();
+            self.proxy.banned.log_rejection(client);
+        }
+        is_banned
     }
 
     /// What sends [`ThreadCommand::Wake`] for this client to this thread.

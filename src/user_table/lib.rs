@@ -6,6 +6,7 @@
 pub mod backend_dns;
 pub mod clients;
 pub mod homes;
+pub mod last_logins;
 pub mod notes;
 pub mod outcomes;
 pub mod permit;
@@ -37,6 +38,7 @@ use homing_os::{clock, known_names};
 use homing_settings::SharedConfig;
 use homing_wire::identity::BackendId;
 use homing_wire::outcomes::Fault;
+use last_logins::LastLogins;
 use notes::Notes;
 use outcomes::Outcomes;
 use permit::Permit;
@@ -58,6 +60,8 @@ pub struct UserTable {
     notes: Arc<Notes>,
     /// Logins that have failed: a core waits for another one here only where both have such a login.
     pub failures: Mutex<Failures>,
+    /// Logins that have succeeded.
+    pub last_logins: LastLogins,
     /// The users who were lately served or have failed, for the verdict of the tier.
     pub outcomes: Outcomes,
     /// Until when the mail proxy may relay.
@@ -96,7 +100,8 @@ impl UserTable {
             config,
             next_sweep: AtomicUsize::new(0),
             notes: Arc::new(Notes::new()?),
-            failures: Mutex::default(),
+            failures: Mutex::new(Failures::new(clock::real())),
+            last_logins: LastLogins::new(seed),
             outcomes: Outcomes::default(),
             permit: CachePadded::default(),
             homes: CachePadded::default(),

@@ -150,8 +150,17 @@ fn failures_report(setup: &Setup, request: &RingWhy, me: MemberId) -> RingReport
         )
     });
     let deliveries = deliveries.unwrap_or_default();
-    let report = RingReport::of(me, sessions, MAX_SESSIONS, failures, deliveries);
+    let report = RingReport {
+        last_login: user.and_then(|name| last_login(setup, name)),
+        failures_since: Some(setup.daemon.user_table.failures.lock().complete_since().0),
+        ..RingReport::of(me, sessions, MAX_SESSIONS, failures, deliveries)
+    };
     with_remarks(report, setup, user)
+}
+
+fn last_login(setup: &Setup, name: &str) -> Option<u64> {
+    let mailbox = setup.daemon.mail.registry.names()?.mailbox(name.as_bytes());
+    Some(setup.daemon.user_table.last_logins.get(&mailbox)?.0)
 }
 
 /// Up to `limit + 1` sessions of this proxy. The extra one shows that there are more.

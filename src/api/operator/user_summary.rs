@@ -68,7 +68,7 @@ impl ShowUser {
 pub struct UserSummary {
     /// In a sentence or two: whether the user is logged in, and if not, what is known of the cause.
     pub answer: String,
-    /// The answer for a terminal: a failed login or delivery comes first.
+    /// The answer for a terminal: the last login or a failed delivery comes first.
     #[serde(skip)]
     pub headline: String,
     /// Where the user is and why, under each tag.
@@ -82,8 +82,8 @@ impl UserSummary {
     /// `user`: the name as the operator has typed it.
     pub fn new(user: &str, places: Vec<Why>, report: RingReport, now: Wall) -> UserSummary {
         let state = Some(state(user, &places, &report));
-        let failure = last_failed_login(&report);
-        let login = |wording| failure.map(|failure| failure_sentence(failure, now, wording));
+        let login = |wording| login_sentence(&report, now, wording);
+        let unknown = unknown_failures_sentence(&report, now);
         let mut attacks = places.iter().filter_map(|place| place.attack.as_ref());
         let attack = attacks.any(|attack| attack.is_slowed).then(|| {
             "The account is under a brute force attack, so logins from new addresses are slowed.".to_owned()
@@ -95,8 +95,16 @@ impl UserSummary {
             login(Wording::Released),
             attack.clone(),
             mailbox.clone(),
+            unknown.clone(),
         ];
-        let headline = [login(Wording::Current), attack, delivery, state, mailbox];
+        let headline = [
+            login(Wording::Current),
+            attack,
+            delivery,
+            state,
+            mailbox,
+            unknown,
+        ];
         UserSummary {
             answer: Vec::from_iter(answer.into_iter().flatten()).join(" "),
             headline: Vec::from_iter(headline.into_iter().flatten()).join(" "),
@@ -159,6 +167,30 @@ fn mailbox_sentence(user: &str, report: &RingReport) -> Option<String> {
     (!mailboxes.is_empty()).then(|| {
         format!("The auth service gives {user} the mailbox {mailboxes}, which has its own placement and suspension.")
     })
+}
+
+/// The last failed login, or the success that has followed it. `None`: the user's sessions say enough.
+fn login_sentence(report: &RingReport, now: Wall, wording: Wording) -> Option<String> {
+    let failure = last_failed_login(report)?;
+    Some(
+        match report.last_login.filter(|&at| at > failure.row.last) {
+            Some(at) => format!(
+                "The last login succeeded {} ago, after a failed one.",
+                rough_duration(now.0.saturating_sub(at))
+            ),
+            None => failure_sentence(failure, now, wording),
+        },
+    )
+}
+
+/// For a user of whom no login is known: the list of failures is short, so the user may have tried all the same.
+fn unknown_failures_sentence(report: &RingReport, now: Wall) -> Option<String> {
+    let is_unseen = report.failures.is_empty() && report.sessions.is_empty();
+    let since = report.failures_since.filter(|_| is_unseen)?;
+    Some(format!(
+        "No failed login is known from the last {}; older failures are only in the log.",
+        rough_duration(now.0.saturating_sub(since))
+    ))
 }
 
 /// The newest one, unless a session has begun after it.

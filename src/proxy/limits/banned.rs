@@ -1,15 +1,42 @@
 //! The ring's bans, as the mail threads read them.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use ipnet::IpNet;
+use parking_lot::{Mutex, MutexGuard};
 
+use homing_core::Mono;
 use homing_core::bans::Bans;
 use homing_core::records::{RecordKind, Records};
+use homing_mail::penalty::network;
 use homing_os::clock;
 use homing_settings::SharedConfig;
+
+/// An address gets one log line in this time, so that a busy one hides no other.
+const LOG_PERIOD: Duration = Duration::from_mins(1);
+/// Most lines in that time.
+const MAX_LOGGED: usize = 100;
+
+/// The banned clients that the log has named lately. An IPv6 client counts with its /64.
+#[derive(Debug, Default)]
+struct Logged {
+    since: Mono,
+    clients: BTreeSet<IpAddr>,
+}
+
+impl Logged {
+    fn allows(&mut self, client: IpAddr, now: Mono) -> bool {
+        if self.clients.is_empty() || now.duration_since(self.since) >= LOG_PERIOD {
+            self.since = now;
+            self.clients.clear();
+        }
+        self.clients.len() < MAX_LOGGED && self.clients.insert(network(client))
+    }
+}
 
 /// The bans that all mail threads read without a lock.
 #[derive(Debug, Default)]
@@ -17,6 +44,7 @@ pub struct Banned {
     /// The bans, with the version of their records.
     bans: ArcSwap<(u64, Bans)>,
     config: SharedConfig,
+    logged: Mutex<Logged>,
 }
 
 impl Banned {
@@ -57,4 +85,29 @@ impl Banned {
         self.bans.load().1.has(client, clock::real)
             && !self.is_trusted(client.to_canonical().into())
     }
+
+    /// Logs that a banned client was rejected, as far as the limits allow. A flood makes no thread wait.
+    pub(crate) fn log_rejection(&self, client: IpAddr) {
+        let allows = |mut logged: MutexGuard<'_, Logged>| logged.allows(client, clock::mono());
+        if self.logged.try_lock().is_some_and(allows) {
+            let client = client.to_canonical();
+            tracing::info!("a mail client was rejected: its address is banned: rip={client}");
+        }
+    }
+}
+
+#[test]
+fn a_busy_address_hides_no_other_and_the_lines_are_limited() {
+    let mut logged = Logged::default();
+    let mut lines = |clients: std::ops::Range<u8>, second| {
+        let now = Mono(second * Mono::SECOND);
+        clients
+            .filter(|&last| logged.allows([192, 0, 2, last].into(), now))
+            .count()
+    };
+    assert_eq!(
+        [lines(0..1, 100), lines(0..1, 101), lines(0..2, 102)],
+        [1, 0, 1]
+    );
+    assert_eq!([lines(0..255, 159), lines(0..1, 160)], [MAX_LOGGED - 2, 1]);
 }

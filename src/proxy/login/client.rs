@@ -109,7 +109,7 @@ impl Login {
         self.session.from_client(plain, context.time());
         let client = self.client_ip();
         // A proxy has named its client, who is turned away as if nobody stood between.
-        match client != before && context.link.is_banned(client) {
+        match client != before && context.link.rejects_banned(client) {
             true => Break(LoginEnd::Drop),
             false => Continue(()),
         }

@@ -9,8 +9,9 @@ use homing_core::delayed_logins::LEAST_WAIT;
 use homing_core::failures::{Failure, Reason};
 use homing_core::listener_faults::{Ends, ListenerFault};
 use homing_core::outcomes::Attempt;
-use homing_mail::log::BackendFailureKind;
+use homing_mail::log::{BackendFailureKind, elements, named};
 use homing_mail::penalty::network;
+use homing_os::clock;
 use homing_settings::Haproxy;
 use homing_wire::outcomes::{Fault, UserOutcome, sample_hash};
 
@@ -28,6 +29,8 @@ impl Login {
         let outcomes = &context.placement.user_table().outcomes;
         let attempt = self.attempt();
         outcomes.record_login(attempt, self.client_ip(), context.now);
+        let last_logins = &context.placement.user_table().last_logins;
+        last_logins.record(self.session.mailbox(), clock::real());
         if took > LONG_WAIT && !self.session.is_delay_provokable() {
             outcomes.record(attempt, UserOutcome::Failed(Fault::Slow), context.now);
         }
@@ -56,10 +59,17 @@ impl Login {
         faults.lock().record_login(ends, header, context.now);
     }
 
-    /// Records a right password that has waited for long behind other logins of its address.
+    /// Records and logs a right password that has waited for long behind other logins of its address.
     pub(super) fn record_wait_at_address(&self, context: &SessionContext<'_>) {
         let waited = self.password.held_for();
         if waited >= LEAST_WAIT {
+            let who = elements(self.session.credentials(), self.session.origin());
+            // Without `proxy(` in front, no name can make this line match fail2ban's filter.
+            let line = format!(
+                "Login waited {} secs behind other logins of its address: {who}",
+                waited.as_secs()
+            );
+            tracing::info!(message = named(self.client.service.policy.protocol, line));
             let address = network(self.client_ip());
             let logins = &context.placement.user_table().outcomes.delayed_logins;
             logins
@@ -105,7 +115,7 @@ impl Login {
     pub(super) fn record_failure(&self, failure: &Failure, context: &mut SessionContext<'_>) {
         if let Some(fault) = failure.reason.fault() {
             self.record_fault(fault, context);
-        } else if failure.reason == Reason::Credentials {
+        } else if matches!(failure.reason, Reason::Credentials | Reason::Denied) {
             let attempt = Attempt {
                 backend: failure.backend,
                 ..self.attempt()

@@ -3,7 +3,7 @@
 use homing_core::availability::LONG_WAIT;
 use homing_core::failures::{Failure, Reason, Trouble};
 use homing_core::{DelayReason, Via};
-use homing_mail::log::{BackendFailureKind, Event, Level, TLS_REQUIRED, named};
+use homing_mail::log::{BackendFailureKind, Cause, Event, Level, TLS_REQUIRED, named};
 use homing_wire::trace::{TraceSource, TraceStep};
 use homing_wire::traffic::TrafficCounts;
 
@@ -79,9 +79,7 @@ impl Login {
             }
             if let Some(failure) = failure {
                 self.count_failure(&failure, context);
-                if !event.is_user_limit() {
-                    self.record_failure(&failure, context);
-                }
+                self.record_failure(&failure, context);
                 self.has_backend_error = false;
                 context.placement.failed(failure, context.now);
             }
@@ -208,6 +206,7 @@ impl Login {
                 is_provokable,
             } => {
                 let known = match trouble {
+                    _ if event.is_user_limit() => Some(Reason::UserLimit { is_temporary: true }),
                     _ if *is_provokable => Some(Reason::ClientRequest),
                     BackendFailureKind::Placement => self.obstacle(service, placement),
                     // Only the auth service comes before the choice of a backend.
@@ -232,7 +231,20 @@ impl Login {
                 let why = format!("the client waited for {} s and left", after.as_secs());
                 (backend, reason, why)
             }
-            Event::Refused { backend, words, .. } => (backend, Reason::Credentials, words.clone()),
+            Event::Refused {
+                backend,
+                cause,
+                words,
+            } => {
+                let reason = match cause {
+                    _ if event.is_user_limit() => Reason::UserLimit {
+                        is_temporary: false,
+                    },
+                    Cause::Credentials => Reason::Credentials,
+                    Cause::Limit | Cause::Other => Reason::Denied,
+                };
+                (backend, reason, words.clone())
+            }
             Event::NotHome { failure, .. } => {
                 (&None, Reason::Home(failure.fault), failure.why.clone())
             }

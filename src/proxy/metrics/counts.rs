@@ -90,6 +90,7 @@ struct Counters {
     /// Counts of TLS handshakes, by protocol and kind.
     secured: BTreeMap<(&'static str, &'static str), u64>,
     turned_away: [u64; TURNED_AWAY.len()],
+    banned: u64,
     /// Sessions whose peer has not answered, by `side` in metrics.
     timeouts: BTreeMap<&'static str, u64>,
 }
@@ -228,6 +229,11 @@ impl Counts {
     /// A client was refused or closed for lack of room.
     pub fn turn_away(&self, reason: TurnedAway) {
         self.counters().turned_away[reason as usize] += 1;
+    }
+
+    /// A client was rejected, because its address is banned.
+    pub(crate) fn reject_banned(&self) {
+        self.counters().banned += 1;
     }
 
     /// A session has ended because this side has answered no packet.
@@ -380,6 +386,10 @@ impl Counts {
             let counts = self.stripes.iter().map(|it| it.lock().turned_away[at]);
             out.sample(&[("reason", reason)], counts.sum::<u64>());
         }
+        let help =
+            "Connections that were closed before their login because their address is banned.";
+        let banned = self.stripes.iter().map(|it| it.lock().banned);
+        out.counter("homing_mail_banned_connections", help, banned.sum::<u64>());
     }
 
     fn write_timeouts(&self, out: &mut Exposition) {

@@ -78,7 +78,8 @@ impl Worker {
         if let Some(limit) = self.balance.is_full() {
             // Nobody has to go for a client that is not served anyway.
             let link = &self.thread.link;
-            if addresses(&fd, &service).is_some_and(|(client, _)| link.is_banned(client.ip())) {
+            if addresses(&fd, &service).is_some_and(|(client, _)| link.rejects_banned(client.ip()))
+            {
                 return;
             }
             match self.balance.make_room() {
@@ -237,7 +238,7 @@ impl Worker {
         let (fd, service, peer) = &client;
         let ip = peer.client.ip();
         let link = &self.thread.link;
-        if link.is_banned(ip) {
+        if link.rejects_banned(ip) {
             return;
         }
         let is_unlimited =
@@ -313,7 +314,7 @@ impl Worker {
             is_narrow,
         } = newcomer;
         let client = peer.client.ip();
-        let is_banned = || self.thread.link.is_banned(client);
+        let is_banned = || self.thread.link.rejects_banned(client);
         if now.duration_since(arrived) >= STALE && (has_gone(&fd) || is_banned()) {
             return;
         }

@@ -138,15 +138,15 @@ impl Worker {
 
     /// A ban also ends connections that were there before it, unless somebody has logged in.
     pub(super) fn turn_away_banned(&mut self, now: Mono) {
-        let banned = &self.thread.link.proxy.banned;
-        if replace(&mut self.last_ban, banned.version()) == self.last_ban {
+        let link = &self.thread.link;
+        if replace(&mut self.last_ban, link.proxy.banned.version()) == self.last_ban {
             return;
         }
         let mut keys = self.logins();
         keys.retain(|&key| {
             self.conns[key]
                 .as_login()
-                .is_some_and(|login| banned.has(login.client_ip()))
+                .is_some_and(|login| link.rejects_banned(login.client_ip()))
         });
         for key in keys {
             self.with_login(key, now, |_, _| Break(LoginEnd::Drop));

@@ -15,5 +15,6 @@ pub mod nginx;
 pub mod postfix_beside_dovecot;
 pub mod refusals;
 pub mod slow_phones;
+pub mod support_desk;
 pub mod tags;
 pub mod user_names;

@@ -45,6 +45,8 @@ fn clients_are_turned_away_until_their_ban_ends() {
     let ban = ["ban", "127.0.0.4/31", "--for", "1 hour", "--why", "guesses"];
     assert_eq!(order(site, &ban), (0, String::new()));
     assert!(is_turned_away(bad, stage.imap));
+    let counter = "homing_mail_banned_connections_total";
+    stage.wait_metrics(counter, &[format!("{counter} 1.0")]);
     let (mut reader, _) = Client::over(connect_from(good, stage.imap));
     assert!(reader.ask("a LOGIN ann secret").starts_with("a OK"));
 
