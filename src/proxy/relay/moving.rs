@@ -131,6 +131,7 @@ impl Relay {
             backend,
             delivery: DeliveryWatch::default(),
             taken: 0,
+            inherits_download: true,
             user: context.placement.user_of(about),
             extras: moved.typed.map(|name| RelayExtras::with_typed(name.into())),
             mechanism: mechanism(moved.mechanism),

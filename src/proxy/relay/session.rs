@@ -143,6 +143,8 @@ pub(crate) struct Relay {
     pub(super) delivery: DeliveryWatch,
     /// The bytes that the client had taken at the last look, modulo 2^32.
     pub(super) taken: u32,
+    /// The kernel may still hold bytes that the process before has sent to the client.
+    pub(super) inherits_download: bool,
     /// The user's key in the user table. `None`: the user is not placed.
     pub(super) user: Option<UserKey>,
     pub(super) place: PlaceState,
@@ -176,6 +178,7 @@ impl Relay {
             client_flow: ClientFlow::Unused,
             delivery: DeliveryWatch::default(),
             taken: 0,
+            inherits_download: false,
             user: login.user,
             place: PlaceState::Settled,
             refreshed: clock::wall().0 as u32,
@@ -224,7 +227,7 @@ impl Relay {
     pub fn next_due(&self, now: Mono) -> Option<Mono> {
         let is_busy = self.client.has_finished()
             || self.place != PlaceState::Settled
-            || self.client.buffers.is_charged()
+            || self.may_download()
             || self.delivery.is_awaited(&self.backend)
             || self.scanner.held_until().is_some()
             || self.has_uncounted_bytes();

@@ -10,18 +10,19 @@ use socket2::{Domain, SockFilter, SockRef, Socket, Type};
 
 use homing_kit::e2e::{Dovecot, PATIENCE, Version, wait_until};
 use homing_kit::standalone::client::Client;
+use homing_kit::standalone::line::Line;
 use homing_kit::tier::Tier;
 
 const POP3_PORT: u16 = 1110;
 
 /// A site at which ann has one mail of 96 KB.
-fn start() -> Tier<Dovecot> {
+fn start() -> Tier<Dovecot, Line> {
     let tier = Tier::builder()
         .dovecots(&[Version::V23])
         .imap()
         .listener("pop3", POP3_PORT, "")
         .set("pop3_backend_port", "10110")
-        .start();
+        .start_upgradable();
     let mail = format!(
         "Subject: photos\n\n{}",
         format!("{:94}\n", "x").repeat(1000)
@@ -48,15 +49,15 @@ fn lose_network(socket: &TcpStream) {
     SockRef::from(socket).attach_filter(&[drop_all]).unwrap();
 }
 
-fn sessions_at_backend(tier: &Tier<Dovecot>) -> usize {
+fn sessions_at_backend(tier: &Tier<Dovecot, Line>) -> usize {
     let (list, status) = tier.backends[0].doveadm(&["who", "-1"]);
     assert_eq!(status, Some(0), "{list}");
     list.matches("ann").count()
 }
 
-#[test]
-fn a_slow_download_is_followed_by_its_dele() {
-    let tier = start();
+/// `is_upgraded`: a new process takes the session over when the kernel has the whole mail.
+fn a_slow_download_is_followed_by_its_dele(is_upgraded: bool) {
+    let mut tier = start();
     let mut socket = narrow_connection((tier.proxy_ip(0), POP3_PORT).into());
     let (mut phone, _) = Client::over(socket.try_clone().unwrap());
     phone.say("USER ann");
@@ -66,6 +67,10 @@ fn a_slow_download_is_followed_by_its_dele() {
             .starts_with("+OK")
     );
     socket.write_all(b"RETR 1\r\n").unwrap();
+    socket.peek(&mut [0]).unwrap();
+    if is_upgraded {
+        tier.proxies[0].upgrade();
+    }
     thread::scope(|scope| {
         scope.spawn(|| tier.answer(0, &["user", "kick", "--within", "5m", "ann"]));
         // At 12 KB a second the download outlasts the pause of POP3.
@@ -85,6 +90,16 @@ fn a_slow_download_is_followed_by_its_dele() {
     });
     let left = tier.backends[0].doveadm(&["mailbox", "status", "-u", "ann", "messages", "INBOX"]);
     assert_eq!(left.0.trim(), "INBOX messages=0");
+}
+
+#[test]
+fn a_kick_waits_for_a_slow_download() {
+    a_slow_download_is_followed_by_its_dele(false);
+}
+
+#[test]
+fn a_kick_waits_for_a_slow_download_from_before_an_upgrade() {
+    a_slow_download_is_followed_by_its_dele(true);
 }
 
 /// The phone loses its network before the response to this command. The drain would wait for an hour.
