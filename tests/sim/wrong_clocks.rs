@@ -27,7 +27,7 @@ const ERRORS: [i64; 8] = [
 /// How proxies are away.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Absence {
-    /// So many are off, and boot with wrong clocks.
+    /// This number of proxies is switched off, and boots with wrong clocks.
     Reboot(usize),
     /// One stands still with all its clocks, and does not notice.
     Pause,

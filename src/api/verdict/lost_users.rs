@@ -16,8 +16,8 @@ pub(super) type Rejections<'a> = BTreeMap<BackendId, Vec<&'a RejectedLogin>>;
 /// The rejections of known clients at backends that have served nobody since.
 ///
 /// A user who was already rejected before the last login there, at any proxy, has a closed account or an old password.
-/// Such users count only if most regular users of the backend are rejected. A delivery excuses fewer rejections than
-/// that, but not so many: the userdb may have outlasted the passdb.
+/// Such users count only if most regular users of the backend are rejected. That rule ignores successful
+/// deliveries, since the userdb may have outlasted the passdb.
 pub(super) fn rejections(tier: &TierEvidence) -> Rejections<'_> {
     let silences = Silences::of(tier);
     let vacated = tier.backends(false);

@@ -14,7 +14,7 @@
 //! | `default_admin` | the admin socket of a proxy without an admin listener |
 //! | `elsewhere` | work that blocks, on a thread of its own |
 //! | `reload` | the configuration is read again |
-//! | `programs` | the status is told of configured programs that cannot be run |
+//! | `programs` | reports configured programs that cannot be run to the status |
 //! | `renewals` | secrets are read again when their links have been switched |
 //! | `periodic` | expiry, the state for Dovecot's master, the watchdog |
 //! | `placement_rules` | the ring is asked before they change; mail ports close while they differ |

@@ -505,8 +505,8 @@ impl SessionIndex {
 
     /// The sessions that have any spelling of this name as their mailbox or as a login name.
     ///
-    /// It does not wait while sessions are indexed by new rules, and may then miss a login name. The ring thread calls
-    /// it each second for each suspension, and must not stall.
+    /// This lookup may miss a login name while sessions are indexed by new rules. It does not wait for that, since the
+    /// ring thread calls it each second for each suspension.
     pub(super) fn of_account(&self, name: &[u8]) -> Vec<Arc<LiveSession>> {
         let mut found = self.of_mailbox(name);
         found.extend(self.of_indexed_name(name));

@@ -49,7 +49,7 @@ const EVENTS: [OrdinaryEvent; 9] = [
     OrdinaryEvent::Reboot,
     OrdinaryEvent::ProxiesRestart,
 ];
-/// The combinations of layout, outage, event and its place. So many seeds in a row have each of them once.
+/// The number of combinations of layout, outage, event and its place. Consecutive seeds cycle through them.
 pub const COMBINATIONS: usize = LAYOUTS.len() * OUTAGES.len() * EVENTS.len() * 2;
 /// Has no factor in common with [`COMBINATIONS`], and makes neighbouring seeds differ in all parts.
 const STRIDE: usize = 245;

@@ -52,7 +52,7 @@ struct Staged<'a> {
     disturbed: BackendId,
     /// The users who live at the broken backend at first.
     users: Vec<usize>,
-    /// The backends at which somebody has logged in. Guessers page at any other, if it rejects the check's account.
+    /// The backends that have had a login. At any other a brute-force attack pages, if the check is rejected too.
     inhabited: Vec<BackendId>,
     /// When the last second of the case has ended. The site's ticks overshoot it, which must not add up.
     clock: u64,

@@ -38,7 +38,7 @@ fn apart(time: u64, from: Wall, to: Wall) -> i64 {
     }
 }
 
-/// Whether two clocks that are so many seconds apart count as different.
+/// Whether two clocks count as different, given their offset in seconds.
 pub(crate) fn differs(apart: i64) -> bool {
     apart.abs() >= SAME
 }

@@ -101,7 +101,7 @@ impl BackendFlush {
     }
 
     /// Takes the next step of closing the present backend. Returns whether the flush waits for confirmations. If not,
-    /// its next pass finds whoever is still there.
+    /// its next pass finds the remaining users.
     pub(super) fn awaits_closing<T: Table>(
         &mut self,
         lines: &mut BackendLines,
