@@ -62,7 +62,7 @@ pub enum Reason {
         /// The backend has called it a temporary failure.
         is_temporary: bool,
     },
-    /// The user is refused with a code that does not blame the password, as for `nologin`.
+    /// The user is refused with a code or a text that does not blame the password, as for `nologin`.
     Denied,
     /// The client has tried to log in without the TLS that it needs.
     ClientNoTls,

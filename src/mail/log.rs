@@ -192,6 +192,34 @@ impl Event {
         text.contains("mail_max_userip_connections")
     }
 
+    /// Whether a backend has refused the user for another reason than the password, in a `protocol` that has no response
+    /// code for that. Dovecot then sends the `reason` of `nologin` in the place of its usual text.
+    pub fn is_denial_without_code(&self, protocol: Protocol) -> bool {
+        /// Each mail server has one of these in its text for a wrong password.
+        const USUAL: [&str; 8] = [
+            "fail",
+            "invalid",
+            "incorrect",
+            "wrong",
+            "error",
+            "unknown",
+            "not found",
+            "password",
+        ];
+        let Event::Refused {
+            backend: Some(_),
+            words,
+            ..
+        } = self
+        else {
+            return false;
+        };
+        let text = words.trim_start_matches("[AUTH]").to_ascii_lowercase();
+        matches!(protocol, Protocol::Pop3 | Protocol::ManageSieve)
+            && text.contains(char::is_alphabetic)
+            && !USUAL.iter().any(|word| text.contains(word))
+    }
+
     /// The event's log level.
     pub fn level(&self) -> Level {
         match self {
@@ -482,4 +510,29 @@ fn an_echo_of_typed_text_is_no_mark_of_a_repetition() {
     let mark = format!("{REPEATED}: user=<");
     assert!(!event.line(None, &origin).contains(&mark));
     assert!(event.line_of_repetition(None, &origin).contains(&mark));
+}
+
+#[test]
+fn a_reason_of_nologin_is_told_from_the_texts_for_a_wrong_password() {
+    for (protocol, words, is_denial) in [
+        (Protocol::Pop3, "[AUTH] Unpaid", true),
+        (Protocol::Pop3, "[AUTH] Login disabled for this user", true),
+        (Protocol::ManageSieve, "[AUTH] \"Come back later\"", true),
+        (Protocol::Pop3, "[AUTH] Authentication failed.", false),
+        (Protocol::Pop3, "[AUTH] Invalid login", false),
+        (Protocol::Pop3, "[AUTH] ", false),
+        (
+            Protocol::ManageSieve,
+            "[AUTH] \"Authentication Error\"",
+            false,
+        ),
+        (Protocol::Imap, "[AUTH] Unpaid", false),
+    ] {
+        let event = Event::Refused {
+            backend: Some(([192, 0, 2, 1], 110).into()),
+            cause: Cause::Credentials,
+            words: words.to_owned(),
+        };
+        assert_eq!(event.is_denial_without_code(protocol), is_denial, "{words}");
+    }
 }

@@ -61,7 +61,7 @@ pub struct UserTable {
     /// Logins that have failed: a core waits for another one here only where both have such a login.
     pub failures: Mutex<Failures>,
     /// Logins that have succeeded.
-    pub last_logins: LastLogins,
+    pub mailbox_logins: LastLogins,
     /// The users who were lately served or have failed, for the verdict of the tier.
     pub outcomes: Outcomes,
     /// Until when the mail proxy may relay.
@@ -101,7 +101,7 @@ impl UserTable {
             next_sweep: AtomicUsize::new(0),
             notes: Arc::new(Notes::new()?),
             failures: Mutex::new(Failures::new(clock::real())),
-            last_logins: LastLogins::new(seed),
+            mailbox_logins: LastLogins::new(seed),
             outcomes: Outcomes::default(),
             permit: CachePadded::default(),
             homes: CachePadded::default(),

@@ -160,7 +160,7 @@ fn failures_report(setup: &Setup, request: &RingWhy, me: MemberId) -> RingReport
 
 fn last_login(setup: &Setup, name: &str) -> Option<u64> {
     let mailbox = setup.daemon.mail.registry.names()?.mailbox(name.as_bytes());
-    Some(setup.daemon.user_table.last_logins.get(&mailbox)?.0)
+    Some(setup.daemon.user_table.mailbox_logins.get(&mailbox)?.0)
 }
 
 /// Up to `limit + 1` sessions of this proxy. The extra one shows that there are more.

@@ -29,8 +29,8 @@ impl Login {
         let outcomes = &context.placement.user_table().outcomes;
         let attempt = self.attempt();
         outcomes.record_login(attempt, self.client_ip(), context.now);
-        let last_logins = &context.placement.user_table().last_logins;
-        last_logins.record(self.session.mailbox(), clock::real());
+        let mailbox_logins = &context.placement.user_table().mailbox_logins;
+        mailbox_logins.record(self.session.mailbox(), clock::real());
         if took > LONG_WAIT && !self.session.is_delay_provokable() {
             outcomes.record(attempt, UserOutcome::Failed(Fault::Slow), context.now);
         }

@@ -236,12 +236,16 @@ impl Login {
                 cause,
                 words,
             } => {
-                let reason = match cause {
-                    _ if event.is_user_limit() => Reason::UserLimit {
+                let reason = if event.is_user_limit() {
+                    Reason::UserLimit {
                         is_temporary: false,
-                    },
-                    Cause::Credentials => Reason::Credentials,
-                    Cause::Limit | Cause::Other => Reason::Denied,
+                    }
+                } else if *cause != Cause::Credentials
+                    || event.is_denial_without_code(service.policy.protocol)
+                {
+                    Reason::Denied
+                } else {
+                    Reason::Credentials
                 };
                 (backend, reason, words.clone())
             }

@@ -15,6 +15,7 @@ use homing_wire::upgrade::{Fault, Kind, decode, encode};
 use serde::{Deserialize, Serialize};
 
 use super::delivery::DeliveryWatch;
+use super::download::DownloadWatch;
 use super::session::{BackendClose, ClientFlow, PlaceState, Relay, RelayExtras};
 use crate::config::Service;
 use crate::messages::upgrade::Parcel;
@@ -130,8 +131,7 @@ impl Relay {
             client: ClientEnd::new(service, key, client, buffers),
             backend,
             delivery: DeliveryWatch::default(),
-            taken: 0,
-            inherits_download: true,
+            download: DownloadWatch::INHERITED,
             user: context.placement.user_of(about),
             extras: moved.typed.map(|name| RelayExtras::with_typed(name.into())),
             mechanism: mechanism(moved.mechanism),

@@ -15,6 +15,7 @@ use homing_os::driver::Driver;
 use homing_tls::Stream;
 
 use super::delivery::{DeliveryWatch, LASTING};
+use super::download::DownloadWatch;
 use super::id_watch::IdWatch;
 use crate::limits::budget::Budget;
 use crate::registry::SessionGuard;
@@ -141,10 +142,7 @@ pub(crate) struct Relay {
     pub(super) scanner: Scanner,
     pub(super) client_flow: ClientFlow,
     pub(super) delivery: DeliveryWatch,
-    /// The bytes that the client had taken at the last look, modulo 2^32.
-    pub(super) taken: u32,
-    /// The kernel may still hold bytes that the process before has sent to the client.
-    pub(super) inherits_download: bool,
+    pub(super) download: DownloadWatch,
     /// The user's key in the user table. `None`: the user is not placed.
     pub(super) user: Option<UserKey>,
     pub(super) place: PlaceState,
@@ -177,8 +175,7 @@ impl Relay {
             scanner: login.scanner,
             client_flow: ClientFlow::Unused,
             delivery: DeliveryWatch::default(),
-            taken: 0,
-            inherits_download: false,
+            download: DownloadWatch::default(),
             user: login.user,
             place: PlaceState::Settled,
             refreshed: clock::wall().0 as u32,

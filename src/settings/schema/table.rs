@@ -352,7 +352,10 @@ impl Spec {
 
     /// What is accepted, with the range.
     pub fn accepts(&self) -> String {
-        let (notation, range) = (self.kind.accepts(), self.range_text());
+        let (mut notation, range) = (self.kind.accepts(), self.range_text());
+        if self.min > 0 {
+            notation = notation.trim_end_matches(", or 0");
+        }
         match self.accepted {
             Some(items) if self.kind == List => format!("{items}; {notation}"),
             Some(accepted) => accepted.to_owned(),

@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::process::Command;
 use std::thread::sleep;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::process::brute_force::bans::is_turned_away;
 use crate::process::limits::silent_clients::connect_from;
@@ -14,11 +14,14 @@ use homing_kit::manual::{block, dovecot_block};
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::homing::{PROGRAM, run};
 use homing_kit::tier::Tier;
+use homing_wire::outcomes::QUIET;
 
 const ANN: &str = "ann@example.org";
 const HOME: Ipv4Addr = Ipv4Addr::new(127, 0, 8, 1);
 const OFFICE: Ipv4Addr = Ipv4Addr::new(127, 0, 9, 7);
+const POP3_PORT: u16 = 10_110;
 const PASSDB: &str = "passwd";
+const CROWD: [&str; 6] = ["user1", "user2", "user3", "user4", "user5", "user6"];
 
 /// Two proxies before one Dovecot, which allows two sessions and logs as the page says.
 struct Desk(Tier<Dovecot>);
@@ -28,7 +31,8 @@ fn write_passdb(site: &Site, anns_password: &str) {
         "{ANN}:{{PLAIN}}{anns_password}::::::\nben@example.org:{{PLAIN}}right::::::\n\
          cleo@example.org:{{PLAIN}}right::::::nologin reason=Unpaid\n"
     );
-    fs::write(site.path().join(PASSDB), accounts).unwrap();
+    let crowd = CROWD.map(|user| format!("{user}@example.org:{{PLAIN}}right::::::\n"));
+    fs::write(site.path().join(PASSDB), accounts + &crowd.concat()).unwrap();
 }
 
 impl Desk {
@@ -60,6 +64,9 @@ impl Desk {
             )
         };
         let tier = Tier::builder().proxies(2).backends(1, start).imap();
+        let tier = tier
+            .listener("pop3", POP3_PORT, "")
+            .set("pop3_backend_port", &POP3_PORT.to_string());
         Desk(tier.set("auth_default_domain", "\"example.org\"").start())
     }
 
@@ -153,6 +160,22 @@ fn failed_logins_have_their_real_reason(version: Version) {
         "{cleo}"
     );
     assert_eq!(cleo["reason"], "credentials");
+
+    for (user, password, reason) in [
+        ("user1", "wrong", "mostly a wrong name or password"),
+        ("cleo", "right", "the login is denied"),
+    ] {
+        let (mut client, _) = Client::connect((desk.0.proxy_ip(0), POP3_PORT).into());
+        client.say(&format!("USER {user}"));
+        assert!(client.say(&format!("PASS {password}")).starts_with("-ERR"));
+        let failures = desk.0.json(0, &["user", "failures"]);
+        let mut rows = failures["failures"].as_array().unwrap().iter();
+        let row = rows.find(|row| row["user"] == user && row["protocol"] == "pop3");
+        assert!(
+            row.expect(user)["text"].to_string().contains(reason),
+            "{failures}"
+        );
+    }
 }
 
 #[test]
@@ -163,6 +186,29 @@ fn failed_logins_have_their_real_reason_23() {
 #[test]
 fn failed_logins_have_their_real_reason_24() {
     failed_logins_have_their_real_reason(Version::V24);
+}
+
+/// The limit is met for longer than the status takes to page for rejected users, and nobody is served meanwhile.
+#[test]
+fn users_at_their_session_limit_page_nobody() {
+    let desk = Desk::open(Version::V23);
+    let log_in = |user: &str| desk.log_in(0, OFFICE, &format!("{user} right"));
+    let mut sessions = Vec::new();
+    for user in CROWD {
+        wait_until("the limit is reached", PATIENCE, || {
+            let (client, _, is_ok) = log_in(user);
+            sessions.push(client);
+            !is_ok
+        });
+    }
+    let began = Instant::now();
+    while began.elapsed() < Duration::from_secs(QUIET + 4) {
+        assert!(CROWD.iter().all(|user| !log_in(user).2));
+        let (status, said, _) = desk.0.run(0, &["status", "--check"]);
+        assert!(status < 2, "{said}");
+        sleep(Duration::from_secs(2));
+    }
+    desk.expect("user6", "too many sessions");
 }
 
 #[test]

@@ -56,7 +56,7 @@ fn the_whole_block_is_readable() {
     assert_eq!(
         problems[0].to_string(),
         "/etc/homing.toml:2: director_user_expire: Time interval '15' is missing units (add e.g. 's' for seconds)\n    \
-         accepted: a time with a unit (s, min, hours, days, weeks), e.g. \"15 min\", or 0; at least 10 s"
+         accepted: a time with a unit (s, min, hours, days, weeks), e.g. \"15 min\"; at least 10 s"
     );
     assert_eq!((problems[0].line, problems[0].column), (2, 26));
 }
