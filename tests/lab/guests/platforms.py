@@ -15,6 +15,7 @@ import os
 import poplib
 import socket
 import ssl
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -140,6 +141,34 @@ def check_large_transfer(user: str, tls: str) -> None:
         assert imap.fetch("*", "BODY.PEEK[]")[1][0][1] == message, f"the message differs, with TLS {tls}"
 
 
+def check_iowait(proxy: Proxy) -> None:
+    """The guest has no disk, so all iowait is the proxy's."""
+    def ticks() -> tuple[int, int]:
+        idle, iowait = proxy.guest.run("head -n 1 /proc/stat").split()[4:6]
+        return int(idle), int(iowait)
+
+    before = ticks()
+    time.sleep(5)
+    idle, iowait = (now - then for now, then in zip(ticks(), before, strict=True))
+    print(f"iowait of an idle proxy: {iowait} of {idle + iowait} ticks without work", flush=True)
+    assert idle > 0 and iowait < idle / 10, "an idle proxy shows its CPUs as waiting for I/O"
+
+
+def check_wake_up(user: str) -> None:
+    """A thread that missed a line would notice it only at its next timer, some hundred milliseconds later."""
+    with log_in(user, "none") as imap:
+        def noop_after(pause: float) -> float:
+            time.sleep(pause)
+            began = time.monotonic()
+            assert imap.noop()[0] == "OK"
+            return time.monotonic() - began
+
+        pairs = [(noop_after(0.05 + turn / 100), noop_after(0)) for turn in range(30)]
+    asleep, awake = (statistics.median(times) for times in zip(*pairs, strict=True))
+    print(f"a command takes {asleep * 1000:.1f} ms after a sleep, and else {awake * 1000:.1f} ms", flush=True)
+    assert asleep < 10 * awake, "a line does not wake an idle thread"
+
+
 def check_upgrade(user: str, proxy: Proxy) -> None:
     sessions = [log_in(user, tls) for tls in ("implicit", "starttls", "none")]
     proxy.upgrade()
@@ -184,6 +213,8 @@ def check(name: str, directory: Path) -> None:
         try:
             check_promises(platform, proxy)
             check_protocols(user, directory)
+            check_iowait(proxy)
+            check_wake_up(user)
             for tls in ("implicit", "none"):
                 check_large_transfer(user, tls)
             check_upgrade(user, proxy)

@@ -1,9 +1,10 @@
 //! Both drivers, side by side: each test runs over epoll and, where it is allowed, over io_uring with and without
-//! read-ahead.
+//! read-ahead, and with the sleep of older kernels.
 
 mod closed;
 mod crowded;
 mod detached;
+mod idle;
 mod windowed;
 
 use std::io::{Read as _, Write as _};
@@ -33,12 +34,17 @@ struct Rig {
     reads_ahead: bool,
 }
 
+fn on_eventfd(wake: BorrowedFd<'_>) -> io::Result<Any> {
+    Ok(Box::new(uring::UringDriver::on_eventfd(wake)?))
+}
+
 fn both(test: fn(Rig)) {
     type New = fn(BorrowedFd<'_>) -> io::Result<Any>;
-    let drivers: [(&'static str, New, bool); 3] = [
+    let drivers: [(&'static str, New, bool); 4] = [
         ("epoll", by_epoll, false),
         ("io_uring", by_io_uring, false),
         ("io_uring ahead", by_io_uring, true),
+        ("io_uring with an eventfd", on_eventfd, false),
     ];
     let available = if io_uring_is_refused() {
         &drivers[..1]

@@ -10,6 +10,7 @@ mod quiesce;
 mod receive_count;
 mod receives;
 mod sends;
+mod sleep;
 mod splices;
 #[cfg(test)]
 mod tests;
@@ -25,7 +26,7 @@ use std::time::Duration;
 use homing_wire::wiping::Secret;
 use io_uring::squeue::{Entry, Flags};
 use io_uring::types::{CancelBuilder, Fd, SubmitArgs, Timespec};
-use io_uring::{IoUring, cqueue, opcode};
+use io_uring::{EnterFlags, IoUring, cqueue, opcode};
 use slab::Slab;
 use socket2::SockAddr;
 
@@ -40,6 +41,7 @@ use homing_wire::time::Mono;
 use parking::Parking;
 use receive_count::ReceiveCount;
 use receives::Early;
+use sleep::Sleep;
 
 /// Most that is handed to the kernel in one call; more takes another one.
 const ENTRIES: u32 = 1024;
@@ -56,6 +58,7 @@ pub struct UringDriver {
     wake: OwnedFd,
     /// The kernel waits for a wake-up.
     wakes: bool,
+    sleep: Sleep,
     slots: Slab<Slot>,
     listeners: BTreeMap<usize, Listener>,
     /// Nothing is accepted until then.
@@ -105,7 +108,20 @@ pub struct UringDriver {
 impl UringDriver {
     /// Makes a driver, which belongs to the thread that waits first.
     pub fn new(wake: BorrowedFd<'_>) -> io::Result<UringDriver> {
-        let ring = IoUring::builder()
+        UringDriver::with_sleep(wake, Sleep::new)
+    }
+
+    /// A driver that sleeps as on a kernel before 6.15.
+    #[cfg(test)]
+    pub fn on_eventfd(wake: BorrowedFd<'_>) -> io::Result<UringDriver> {
+        UringDriver::with_sleep(wake, Sleep::on_eventfd)
+    }
+
+    fn with_sleep(
+        wake: BorrowedFd<'_>,
+        sleep: fn(&mut IoUring) -> io::Result<Sleep>,
+    ) -> io::Result<UringDriver> {
+        let mut ring = IoUring::builder()
             .setup_single_issuer()
             .setup_defer_taskrun()
             .setup_submit_all()
@@ -113,6 +129,7 @@ impl UringDriver {
             .setup_cqsize(COMPLETIONS)
             .build(ENTRIES)?;
         let buffers = Buffers::new(&ring)?;
+        let sleep = sleep(&mut ring)?;
         sandbox::restrict_ring(&ring);
         Ok(UringDriver {
             ring,
@@ -120,6 +137,7 @@ impl UringDriver {
             enabled: false,
             wake: wake.try_clone_to_owned()?,
             wakes: false,
+            sleep,
             slots: Slab::new(),
             listeners: BTreeMap::new(),
             full: None,
@@ -166,7 +184,7 @@ impl UringDriver {
             // address in `addresses`; a shared buffer, which lives longer than the ring.
             if unsafe { self.ring.submission().push(entry) }.is_ok() {
                 self.later.pop_front();
-            } else if self.ring.submit().unwrap_or(0) == 0 {
+            } else if submitted(self.ring.submit()).unwrap_or(0) == 0 {
                 // The next turn takes it.
                 return;
             }
@@ -297,30 +315,30 @@ impl UringDriver {
 
     /// Hands all over, waits, and reads what has happened.
     fn enter(&mut self, longest: Duration) -> io::Result<()> {
-        let time = Timespec::from(longest);
-        let count = if self.gathers > 0 { COMPLETIONS } else { 1 };
-        let args = SubmitArgs::new()
-            .timespec(&time)
-            .min_wait_usec(self.gathers);
-        let entered = match self.is_awaited.get() {
-            true => self.ring.submit(),
-            false => self
-                .ring
-                .submitter()
-                .submit_with_args(count as usize, &args),
-        };
-        // Nothing has happened; a signal; more has happened than was read.
-        let passing = [libc::ETIME, libc::EINTR, libc::EBUSY];
-        if let Err(error) = entered
-            && !error.raw_os_error().is_some_and(|it| passing.contains(&it))
-        {
-            return Err(error);
+        if self.is_awaited.get() {
+            submitted(self.ring.submit())?;
+        } else {
+            self.submit_and_sleep(longest)?;
         }
         self.done.extend(self.ring.completion());
         if self.read_overflow() {
             self.end_tries();
         }
         Ok(())
+    }
+
+    /// One call of the ring. `gathers`: for how many microseconds the first completion does not end the wait.
+    fn submit_and_wait(
+        &self,
+        longest: Duration,
+        gathers: u32,
+        flags: EnterFlags,
+    ) -> io::Result<()> {
+        let time = Timespec::from(longest);
+        let count = if gathers > 0 { COMPLETIONS } else { 1 };
+        let args = SubmitArgs::new().timespec(&time).min_wait_usec(gathers);
+        let submitter = self.ring.submitter();
+        submitted(submitter.submit_with_args_and_flags(count as usize, &args, flags)).map(drop)
     }
 
     /// Reads what the kernel had no room to tell. False: it has still more, and perhaps reports of tries among it.
@@ -330,10 +348,25 @@ impl UringDriver {
                 return true;
             }
             // What the kernel says of it is the same again.
-            let _ = self.ring.submit();
+            let _ = submitted(self.ring.submit());
             self.done.extend(self.ring.completion());
         }
         false
+    }
+}
+
+/// The number of entries that a call of the ring has submitted. It is 0 after a timeout or a signal, and while
+/// completions wait to be read.
+///
+/// # Panics
+/// The kernel has lost a completion. Its shared buffer would shift the bytes of later ones to other sessions.
+fn submitted(result: io::Result<usize>) -> io::Result<usize> {
+    match result.as_ref().err().and_then(io::Error::raw_os_error) {
+        Some(libc::ETIME | libc::EINTR | libc::EBUSY) => Ok(0),
+        Some(libc::EBADR) => {
+            panic!("the kernel has dropped a completion of io_uring, since it ran out of memory")
+        }
+        _ => result,
     }
 }
 

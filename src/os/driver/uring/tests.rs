@@ -204,3 +204,9 @@ fn a_socket_with_an_old_receive_still_works_in_the_next_process() {
         assert_eq!(error.kind(), io::ErrorKind::WouldBlock);
     }
 }
+
+#[test]
+#[should_panic(expected = "has dropped a completion")]
+fn a_lost_completion_is_fatal() {
+    let _ = super::submitted(Err(std::io::Error::from_raw_os_error(libc::EBADR)));
+}

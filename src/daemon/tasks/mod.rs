@@ -1,12 +1,14 @@
 //! What control's tasks wait for: time, descriptors, and work that blocks.
 //!
 //! They run in one thread, in a glommio executor; where io_uring is denied, in tokio's runtime for one thread, which
-//! waits by epoll.
+//! waits by epoll. A task must wait only by the functions here, which tell [`idle`] what it waits for.
+
+mod idle;
 
 use std::future::Future;
 use std::io;
-use std::os::fd::BorrowedFd;
-use std::time::Duration;
+use std::os::fd::{AsRawFd, BorrowedFd};
+use std::time::{Duration, Instant};
 
 use glommio::LocalExecutor;
 use glommio::io::PollableFd;
@@ -18,6 +20,7 @@ use tokio::task::{LocalSet, spawn_blocking, spawn_local};
 
 use homing_os::threads::{self, Cpus};
 use homing_os::{clock, executor};
+use idle::{Awaited, Wait};
 
 /// Where tasks run.
 pub enum Tasks {
@@ -48,7 +51,10 @@ impl Tasks {
     /// Runs `work` to its end. Tasks that it has begun end with it.
     pub fn run<T>(self, work: impl Future<Output = T>) -> T {
         match self {
-            Tasks::Ring(executor) => executor.run(work),
+            Tasks::Ring(executor) => executor.run(async {
+                let _sleeper = glommio::spawn_local(idle::sleep_while_idle());
+                work.await
+            }),
             Tasks::Plain(runtime) => {
                 let done = LocalSet::new().block_on(&runtime, work);
                 // Blocking work that nobody waits for any more must not hold up the end.
@@ -68,7 +74,12 @@ pub fn begin(task: impl Future<Output = ()> + 'static) {
     if is_plain() {
         drop(spawn_local(task));
     } else {
-        glommio::spawn_local(task).detach();
+        let first_turn = Wait::note(Awaited::Time(Instant::now()));
+        glommio::spawn_local(async move {
+            drop(first_turn);
+            task.await;
+        })
+        .detach();
     }
 }
 
@@ -77,7 +88,9 @@ pub async fn sleep(time: Duration) {
     if is_plain() {
         tokio::time::sleep(time).await;
     } else {
-        Timer::new(time).await;
+        let timer = Timer::new(time);
+        let _wait = Wait::note(Awaited::Time(Instant::now() + time));
+        timer.await;
     }
 }
 
@@ -92,6 +105,7 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     if is_plain() {
         return spawn_blocking(work).await.ok();
     }
+    let _wait = Wait::note(Awaited::BlockingWork);
     Some(glommio::executor().spawn_blocking(work).await)
 }
 
@@ -108,13 +122,14 @@ pub async fn readable(fd: BorrowedFd<'_>) -> io::Result<()> {
         guard.retain_ready();
         return Ok(());
     }
+    let _wait = Wait::note(Awaited::Readable(fd.as_raw_fd()));
     let fd = PollableFd::new(fd).map_err(io::Error::from)?;
     fd.readable().await.map_err(io::Error::from)
 }
 
 #[cfg(test)]
 mod tests {
-    use std::os::fd::{AsFd, AsRawFd};
+    use std::os::fd::AsFd;
     use std::rc::Rc;
 
     use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags};
