@@ -121,12 +121,18 @@ impl Origin {
         }
     }
 
+    /// The port that a backend is told. A Unix socket has none, a load balancer may send 0, and Dovecot refuses that.
+    pub(crate) fn client_port(&self) -> Option<u16> {
+        Some(self.client.port()).filter(|&port| port != 0)
+    }
+
     /// XCLIENT outside SMTP, as far as it is about the connection.
     pub(crate) fn xclient(&self) -> String {
+        let port = self.client_port().map(|port| format!(" PORT={port}"));
         format!(
-            "XCLIENT ADDR={} PORT={} SESSION={} TTL={} CLIENT-TRANSPORT={}",
+            "XCLIENT ADDR={}{} SESSION={} TTL={} CLIENT-TRANSPORT={}",
             self.client.ip().to_canonical(),
-            self.client.port(),
+            port.unwrap_or_default(),
             self.session,
             self.ttl,
             self.transport(),
@@ -137,4 +143,16 @@ impl Origin {
     pub(crate) fn transport(&self) -> &'static str {
         if self.tls { "TLS" } else { "insecure" }
     }
+}
+
+#[test]
+fn port_0_is_left_out_of_xclient() {
+    let mut origin = Origin::sample();
+    assert!(
+        origin
+            .xclient()
+            .contains("ADDR=192.0.2.7 PORT=51322 SESSION")
+    );
+    origin.client.set_port(0);
+    assert!(origin.xclient().contains("ADDR=192.0.2.7 SESSION"));
 }

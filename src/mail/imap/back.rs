@@ -198,8 +198,10 @@ fn identify(login: &mut LoginContext) {
     line.push_str(&origin.session);
     line.push_str(r#"" "x-originating-ip" ""#);
     push_ip(&mut line, origin.client.ip());
-    line.push_str(r#"" "x-originating-port" ""#);
-    push_number(&mut line, origin.client.port());
+    if let Some(port) = origin.client_port() {
+        line.push_str(r#"" "x-originating-port" ""#);
+        push_number(&mut line, port);
+    }
     line.push_str(r#"" "x-connected-ip" ""#);
     push_ip(&mut line, origin.local.ip());
     line.push_str(r#"" "x-connected-port" ""#);

@@ -334,7 +334,9 @@ impl Backend {
     /// Names the client, as far as the backend offers that. An empty `name` is omitted. Returns the number of commands.
     fn send_xclient(&mut self, origin: &Origin, name: &str) -> usize {
         let ttl = origin.ttl.to_string();
-        let port = origin.client.port().to_string();
+        let port = origin
+            .client_port()
+            .map_or_else(String::new, |port| port.to_string());
         let address = address_field(origin.client.ip());
         let all = [
             ("HELO", name.as_bytes()),
@@ -342,8 +344,7 @@ impl Backend {
             ("SESSION", self.session.as_bytes()),
             ("CLIENT-TRANSPORT", origin.transport().as_bytes()),
             ("TTL", ttl.as_bytes()),
-            // A client at a Unix socket has none, and Dovecot refuses 0.
-            ("PORT", port.trim_start_matches('0').as_bytes()),
+            ("PORT", port.as_bytes()),
             ("ADDR", address.as_bytes()),
         ];
         let fields = xclient_fields(&self.dialogue.capabilities, &all);

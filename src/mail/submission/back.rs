@@ -213,7 +213,10 @@ fn fields(login: &LoginContext, needs_no_login: bool) -> Vec<String> {
         true => login.credentials.mailbox(),
         false => b"",
     };
-    let (ttl, port) = (origin.ttl.to_string(), origin.client.port().to_string());
+    let ttl = origin.ttl.to_string();
+    let port = origin
+        .client_port()
+        .map_or_else(String::new, |port| port.to_string());
     let forwarded = login.forwarded();
     let all = [
         ("HELO", hello.xclient_name().as_bytes()),
