@@ -86,6 +86,7 @@ impl DaemonHandles {
             gives_verdict: true,
             gives_notes: true,
             reads_invocations: true,
+            reads_login_uids: true,
             paces: true,
             flushes_ranges: true,
             health_floor: Some(self.user_table.config().load().health_floor),

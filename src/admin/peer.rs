@@ -1,9 +1,9 @@
 //! Names the user at the other end of a unix socket, so that the log says which operator gave a command.
 
-use std::fs::{File, read_to_string};
+use std::fs::File;
 use std::io::Read;
 
-use homing_os::sandbox;
+use homing_os::{privileges, sandbox};
 use homing_wire::audit::{Account, Endpoint};
 
 /// So much of the list of users is read, in bytes.
@@ -11,19 +11,30 @@ const PASSWD_MAX: u64 = 1 << 20;
 
 /// A process and its user. Names are those of /etc/passwd: a directory service that hangs must hold nothing up.
 pub fn on_path(pid: i32, uid: u32) -> Endpoint {
-    let named = sandbox::run_unconfined(move || with_names(pid, uid));
-    named.unwrap_or_else(|_| describe(pid, uid, None, ""))
+    named(pid, uid, move || privileges::login_uid(pid))
 }
 
-fn with_names(pid: i32, uid: u32) -> Endpoint {
-    // Whom `sudo` and `su` hide: the user of the login; the highest number says that there was none.
-    let login = read_to_string(format!("/proc/{pid}/loginuid")).ok();
-    let login = login.and_then(|text| text.trim().parse().ok());
-    let login = login.filter(|&it| it != u32::MAX && it != uid);
-    let mut passwd = String::new();
-    // Without the list there are numbers.
-    let _ = File::open("/etc/passwd").map(|it| it.take(PASSWD_MAX).read_to_string(&mut passwd));
-    describe(pid, uid, login, &passwd)
+/// Adds who had logged in, as the client states it. That counts only from root, and where the kernel has named nobody.
+pub fn add_stated_login(endpoint: &mut Endpoint, login_uid: u32) {
+    if let Endpoint::Process {
+        pid,
+        uid: 0,
+        login: None,
+        ..
+    } = *endpoint
+    {
+        *endpoint = named(pid, 0, move || Some(login_uid));
+    }
+}
+
+fn named(pid: i32, uid: u32, login: impl FnOnce() -> Option<u32> + Send + 'static) -> Endpoint {
+    let named = sandbox::run_unconfined(move || {
+        let mut passwd = String::new();
+        // Without the list there are numbers.
+        let _ = File::open("/etc/passwd").map(|it| it.take(PASSWD_MAX).read_to_string(&mut passwd));
+        describe(pid, uid, login().filter(|&login| login != uid), &passwd)
+    });
+    named.unwrap_or_else(|_| describe(pid, uid, None, ""))
 }
 
 fn describe(pid: i32, uid: u32, login: Option<u32>, passwd: &str) -> Endpoint {
@@ -46,7 +57,23 @@ fn name_of(uid: u32, passwd: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::describe;
+    use super::{add_stated_login, describe};
+
+    #[test]
+    fn only_root_can_state_a_login_and_the_kernel_comes_first() {
+        for (uid, of_kernel, expected) in [
+            (0, None, Some("uid 61000")),
+            (1000, None, None),
+            (0, Some(62_000), Some("uid 62000")),
+        ] {
+            let mut endpoint = describe(7, uid, of_kernel, "");
+            add_stated_login(&mut endpoint, 61_000);
+            let text = endpoint.to_string();
+            assert!(text.starts_with(&format!("pid 7 uid {uid}")), "{text}");
+            let login = text.split_once(", logged in as ").map(|(_, login)| login);
+            assert_eq!(login, expected);
+        }
+    }
 
     #[test]
     fn users_have_names_and_sudo_hides_nobody() {

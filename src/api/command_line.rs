@@ -22,6 +22,16 @@ pub struct ReportInvocation {
     pub invocation: Invocation,
 }
 
+/// The request by which a client of the admin socket says who had logged in before `sudo` or `su`. Under the packaged
+/// unit the daemon cannot see that in /proc. It believes only root.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ReportLoginUid {
+    /// The only member, so that the JSON has the form of a typed request.
+    #[serde(rename = "LoginUid")]
+    pub uid: u32,
+}
+
 /// The command line for an operation of HTTP whose steps have only the hash of its user.
 pub fn operation_line(operation: &AnyOperation) -> Option<String> {
     let AnyOperation::MoveUser(request) = operation else {

@@ -28,6 +28,8 @@ pub struct Features {
     pub gives_notes: bool,
     /// `HOMING-REQUEST` may carry the client's [command line](crate::command_line::ReportInvocation).
     pub reads_invocations: bool,
+    /// `HOMING-REQUEST` may carry [who has logged in](crate::command_line::ReportLoginUid).
+    pub reads_login_uids: bool,
     /// The daemon knows paced and deferred drains, the rate of a flush, and
     /// [`ShowMoveRates`](crate::move_rates::ShowMoveRates).
     pub paces: bool,

@@ -7,7 +7,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
 
 use crate::{leading, shell};
-use homing_os::random;
+use homing_os::{privileges, random};
 use homing_wire::audit::Invocation;
 
 /// The options whose values are shown. Any other may have a password, as the shell command of `--run` often does.
@@ -48,6 +48,15 @@ pub(crate) fn remember(root: &Command, matches: &ArgMatches) {
 /// `None` until the command line is parsed.
 pub(crate) fn own() -> Option<&'static Invocation> {
     OWN.get()
+}
+
+/// The operator who has become root for this command. `None`: root itself has logged in, or nobody has.
+pub(crate) fn login_uid() -> Option<u32> {
+    // Without pam_loginuid, as in a container, only sudo knows.
+    let of_sudo = std::env::var("SUDO_UID").ok();
+    let of_sudo = of_sudo.and_then(|uid| uid.parse().ok());
+    let mut uids = privileges::login_uid("self").into_iter().chain(of_sudo);
+    uids.find(|&uid| uid != 0 && privileges::is_root())
 }
 
 /// The arguments in their typed order, without the options that only select a proxy or a form of output.

@@ -199,6 +199,13 @@ pub fn is_root() -> bool {
     geteuid().is_root()
 }
 
+/// The user who has logged in to start a process, whom `sudo` and `su` hide. `process`: a process id, or `self`.
+/// `None`: nobody has, or /proc does not show the process.
+pub fn login_uid(process: impl std::fmt::Display) -> Option<u32> {
+    let text = std::fs::read_to_string(format!("/proc/{process}/loginuid")).ok()?;
+    text.trim().parse().ok().filter(|&uid| uid != u32::MAX)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -5,7 +5,8 @@
 use super::typed_requests::ReplyForm;
 use super::user_tags::{AwaitsTag, name_without_tag};
 use super::{AdminIo, SessionWatch};
-use homing_api::command_line::ReportInvocation;
+use crate::peer;
+use homing_api::command_line::{ReportInvocation, ReportLoginUid};
 use homing_api::requests::{ApiRequest, Completed};
 use homing_api::{Fault, Response, Whose, json_command, rows};
 use homing_cluster::messages::{health, ring};
@@ -21,10 +22,8 @@ impl AdminIo {
     /// Begins a command, after a lookup in `user_map` if it needs one. The log shows it as `logged`.
     pub(super) fn begin(&mut self, id: u32, command: Command, logged: &LoggedCommand) {
         if let Command::Request(json) = &command
-            && let Ok(ReportInvocation { invocation }) = serde_json::from_slice(json)
-            && let Some(conn) = self.conns.get_mut(&id)
+            && self.take_report(id, json)
         {
-            conn.invocation = Some(invocation);
             return self.respond(id, Response::Api(Ok(serde_json::json!(Completed::Done))));
         }
         let has_map = || self.setup.daemon.user_table.homes.map().is_some();
@@ -35,6 +34,23 @@ impl AdminIo {
             Some(name) => self.find_tag(id, &name, AwaitsTag::Command(command, logged.clone())),
             None => self.carry_out(id, command, logged),
         }
+    }
+
+    /// Notes what a client reports of itself. False: the request is no such report.
+    fn take_report(&mut self, id: u32, json: &[u8]) -> bool {
+        let Some(conn) = self.conns.get_mut(&id) else {
+            return false;
+        };
+        if let Ok(ReportInvocation { invocation }) = serde_json::from_slice(json) {
+            conn.invocation = Some(invocation);
+        } else if let Ok(ReportLoginUid { uid }) = serde_json::from_slice(json) {
+            if let AdminClient::Socket(endpoint) = &mut conn.peer {
+                peer::add_stated_login(endpoint, uid);
+            }
+        } else {
+            return false;
+        }
+        true
     }
 
     /// Carries out a command that needs nothing more of `user_map`.

@@ -18,7 +18,7 @@ use crate::operator::display::output;
 use crate::operator::failure::Failure;
 use crate::print::is_for_people;
 use homing_api::Session;
-use homing_api::command_line::ReportInvocation;
+use homing_api::command_line::{ReportInvocation, ReportLoginUid};
 use homing_api::features::{CLIENT_GREETING, Features};
 use homing_api::names::ListNames;
 use homing_api::operator::conversation::{block_on, graceful_wait};
@@ -202,15 +202,20 @@ impl Client {
         released::typed(self.request(&command)?).map_err(|error| self.unexpected(&error))
     }
 
-    /// Lets events show the changes of this connection as the operator has typed them.
+    /// Lets events show the changes of this connection as the operator has typed them, and with the operator's name.
     pub(crate) fn report_invocation(&mut self) -> Result<(), Failure> {
-        if let Some(invocation) = self.unreported.take().cloned()
-            && self
-                .known_features()?
-                .is_some_and(|features| features.reads_invocations)
-        {
-            let json = serde_json::json!(ReportInvocation { invocation }).to_string();
-            self.request(&Command::Request((&json).into()))?;
+        let Some(invocation) = self.unreported.take().cloned() else {
+            return Ok(());
+        };
+        let features = self.known_features()?.unwrap_or_default();
+        let login_uid = invocation::login_uid().filter(|_| features.reads_login_uids);
+        let reports = [
+            login_uid.map(|uid| serde_json::json!(ReportLoginUid { uid })),
+            (features.reads_invocations)
+                .then(|| serde_json::json!(ReportInvocation { invocation })),
+        ];
+        for report in reports.into_iter().flatten() {
+            self.request(&Command::Request((&report.to_string()).into()))?;
         }
         Ok(())
     }
