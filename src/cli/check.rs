@@ -5,11 +5,10 @@ use std::process::ExitCode;
 
 use clap::Args;
 
-use super::ConfigArgs;
 use super::audit::{Finding, audit};
 use super::operator::{LoginArgs, check_logins, trust_remarks};
 use super::print::counted;
-use super::{capacity, check_coverage};
+use super::{ConfigArgs, SERVICE_CONFIG, capacity, check_coverage};
 use homing_cluster::user_map::renamed_mailboxes;
 use homing_core::renamed::FormerRecord;
 use homing_core::user_hash::Template;
@@ -99,8 +98,16 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
     if let Ok((_, warnings)) = ring::certificates(&settings) {
         warnings.iter().for_each(|warning| warn(warning));
     }
+    let is_staged = who.as_ref().is_some_and(|who| is_staged(file, who));
+    if is_staged {
+        println!(
+            "note: {}: its rights were not checked, since Homing's user cannot enter its folder. A proxy could not \
+             reload it from there",
+            file.display()
+        );
+    }
     let (mut found, warnings) = faults::find(&Subject {
-        file,
+        file: (!is_staged).then_some(file),
         settings: &settings,
         to_make: (!args.dovecot_service).then_some(&settings.listeners),
         who: who.as_ref(),
@@ -149,6 +156,12 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
         }
     }
     conclude(&settings, file, args)
+}
+
+/// Whether `file` is a copy that has yet to be moved into place, as for Ansible's `validate`.
+fn is_staged(file: &Path, who: &Account) -> bool {
+    let of_service = Path::new(SERVICE_CONFIG).canonicalize();
+    file.canonicalize().ok() != of_service.ok() && faults::is_in_private_folder(file, who)
 }
 
 /// Whether deliveries to `ann@example.org` and logins of `ann` would get different backends, and the file does not say

@@ -147,10 +147,13 @@ enum Command {
     SuperviseDemo,
 }
 
+/// The file that the packaged service reads.
+const SERVICE_CONFIG: &str = "/etc/homing/homing.toml";
+
 #[derive(Args)]
 struct ConfigArgs {
     /// Configuration file.
-    #[arg(long, short, default_value = "/etc/homing/homing.toml")]
+    #[arg(long, short, default_value = SERVICE_CONFIG)]
     config: PathBuf,
 }
 

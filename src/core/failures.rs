@@ -72,6 +72,8 @@ pub enum Reason {
     Fenced,
     /// The proxy had as many sessions as it may have.
     ConnectionLimit,
+    /// The proxy lacked a source port, a source address or a descriptor for its connection to the backend.
+    NoSocket,
     /// The spool could not hold a message.
     Spool,
     /// The client has disconnected while it may have waited for the answer to a wrong password.
@@ -109,7 +111,7 @@ impl Reason {
             Reason::ClientNoTls => "client_no_tls",
             Reason::Home(fault) => fault.word(),
             Reason::Fenced => "fenced",
-            Reason::ConnectionLimit => "connection_limit",
+            Reason::ConnectionLimit | Reason::NoSocket => "connection_limit",
             Reason::Spool => "spool",
             Reason::ClientLeft => "client_left",
             Reason::ClientRequest => "client_request",
@@ -169,6 +171,7 @@ impl Reason {
             Reason::Home(fault) => fault.text(),
             Reason::Fenced => "this proxy was fenced",
             Reason::ConnectionLimit => "this proxy was at its connection limit",
+            Reason::NoSocket => "this proxy had no source port, source address or descriptor",
             Reason::Spool => "the spool could not hold the message",
             Reason::ClientLeft => "the client disconnected before the answer",
             Reason::ClientRequest => "the client's own request may be the cause",

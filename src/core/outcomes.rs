@@ -45,7 +45,9 @@ impl Reason {
             Reason::TimedOut(_)
             | Reason::Refused(Refusal::OtherRules)
             | Reason::Backend(Trouble::Placement) => Fault::Ring,
-            Reason::Refused(_) | Reason::Crowded | Reason::ConnectionLimit => Fault::Limit,
+            Reason::Refused(_) | Reason::Crowded | Reason::ConnectionLimit | Reason::NoSocket => {
+                Fault::Limit
+            }
             Reason::Auth | Reason::Misconfigured => Fault::Auth,
             Reason::Backend(Trouble::Certificate | Trouble::NoTls) => Fault::BackendTls,
             Reason::Backend(Trouble::Connection) => Fault::BackendUnreachable,

@@ -81,6 +81,32 @@ pub fn socket(source: Option<IpAddr>, to: SocketAddr) -> Result<OwnedFd, Error> 
     Ok(socket.into())
 }
 
+/// Whether a connect has failed for a lack of this host, which says nothing of the other side: descriptors, memory, a
+/// source port, a source address, or the whole address family.
+pub fn is_local_fault(error: &Error) -> bool {
+    use libc::{EADDRINUSE, EADDRNOTAVAIL, EAFNOSUPPORT, EMFILE, ENFILE, ENOBUFS, ENOMEM};
+    matches!(
+        error.raw_os_error(),
+        Some(EMFILE | ENFILE | ENOBUFS | ENOMEM | EADDRNOTAVAIL | EADDRINUSE | EAFNOSUPPORT)
+    )
+}
+
+/// Whether `to` is an IPv6 address, and this host has IPv6 switched off. A missing route does not count. No packet is
+/// sent.
+pub fn lacks_family(to: IpAddr) -> bool {
+    let connect = || {
+        let socket = Socket::new(Domain::IPV6, Type::DGRAM, None)?;
+        socket.connect(&SocketAddr::new(to, 9).into())
+    };
+    let is_off = |error: Error| {
+        matches!(
+            error.raw_os_error(),
+            Some(libc::EAFNOSUPPORT | libc::EADDRNOTAVAIL)
+        )
+    };
+    to.to_canonical().is_ipv6() && connect().is_err_and(is_off)
+}
+
 /// The address at the other end; `None`: it has gone, or is on a path. A listener that was handed over may take both
 /// families, and shows IPv4 addresses inside IPv6 ones then.
 pub fn peer(fd: &OwnedFd) -> Option<SocketAddr> {

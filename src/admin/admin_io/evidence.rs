@@ -4,13 +4,14 @@ use super::verdict::CONTINUITY;
 use super::watched;
 use crate::DaemonHandles;
 use homing_api::verdict::{
-    BackendEvidence, CheckedBackend, ProxyEvidence, ProxyWarning, Standing, Unchecked,
+    BackendEvidence, BackendUse, CheckedBackend, ProxyEvidence, ProxyWarning, Standing, Unchecked,
 };
 use homing_core::availability::{Facts, Tag};
 use homing_core::health::Row;
 use homing_core::wording::Wording;
 use homing_os::clock;
 use homing_settings::Config;
+use homing_wire::identity::BackendId;
 use homing_wire::outcomes::Fault;
 
 /// A ring that is not synced for this many seconds fails new users. Their lookups time out only much later.
@@ -45,6 +46,9 @@ pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
     let programs = daemon.process.program_faults();
     let rows = daemon.health.rows();
     let pending = daemon.process.pending_settings();
+    let without_source = daemon.mail.unreachable.without_source(clock::mono());
+    let backends = backends(daemon, &rows);
+    let without_ipv6 = without_ipv6(daemon, &backends, &config);
     let evidence = ProxyEvidence {
         standing: standing(&facts, is_new),
         awaits_rules: facts.ring.rules.obstacle.is_some(),
@@ -66,18 +70,42 @@ pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
         unchecked: unchecked(&config),
         proven_services: outcomes.proven_services(),
         rejections,
-        backends: backends(daemon, &rows),
+        backends,
         closed_tags: closed_tags(&facts.tags),
         warnings: of_listeners
             .chain(objections.filter_map(ProxyWarning::of))
             .chain(programs.into_iter().map(ProxyWarning::of_program))
             .chain(ProxyWarning::of_unusable_checks(&rows))
+            .chain(ProxyWarning::of_missing_ipv6(&without_ipv6))
+            .chain(without_source.map(ProxyWarning::of_missing_source))
             .chain(delayed_address.map(ProxyWarning::from))
             .chain(ProxyWarning::of_pending_settings(&pending))
             .collect(),
         watched,
     };
     evidence.fit(clock::real().0)
+}
+
+/// The backends in use that this proxy's clients cannot reach, because its host has IPv6 switched off.
+fn without_ipv6(
+    daemon: &DaemonHandles,
+    backends: &[BackendEvidence],
+    config: &Config,
+) -> Vec<BackendId> {
+    let locators = &daemon.user_table.snapshot().locators;
+    let in_use = backends
+        .iter()
+        .filter(|backend| backend.usage == BackendUse::InUse);
+    let located = in_use.filter_map(|backend| Some((backend.id, locators.of(backend.id)?)));
+    let (ids, addresses): (Vec<_>, Vec<_>) = located.filter(|(_, ip)| ip.is_ipv6()).unzip();
+    let is_off = addresses
+        .first()
+        .copied()
+        .is_some_and(homing_os::lacks_family);
+    match is_off && !config.is_witness() {
+        true => ids,
+        false => Vec::new(),
+    }
 }
 
 fn unchecked(config: &Config) -> Option<Unchecked> {

@@ -559,7 +559,7 @@ impl Worker {
 
     fn not_connected(&mut self, probe: Probe, error: &io::Error) {
         let is_refused = error.kind() == io::ErrorKind::ConnectionRefused;
-        if is_our_own(error) {
+        if homing_os::is_local_fault(error) {
             self.not_begun(probe, error);
         } else if is_refused && self.health.probes_host_only(probe) {
             self.passed(probe);
@@ -681,22 +681,6 @@ impl Worker {
             tracing::warn!("{}{}", text(), left_out(more));
         }
     }
-}
-
-/// Errors of the kernel that say nothing of the other side.
-fn is_our_own(error: &io::Error) -> bool {
-    use nix::errno::Errno;
-    let ours = [
-        Errno::EMFILE,
-        Errno::ENFILE,
-        Errno::ENOBUFS,
-        Errno::ENOMEM,
-        Errno::EADDRNOTAVAIL,
-        Errno::EADDRINUSE,
-    ];
-    error
-        .raw_os_error()
-        .is_some_and(|number| ours.contains(&Errno::from_raw(number)))
 }
 
 /// xorshift64*: it only scatters times.

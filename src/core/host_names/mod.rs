@@ -6,7 +6,7 @@
 //! place comes first, unless it does not have the name, or is not there.
 
 use crate::words::counted;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Mono;
 use super::ring::{Level, TierCommand};
@@ -55,6 +55,8 @@ struct Name {
     addresses: BTreeMap<BackendId, State>,
     failing: bool,
     too_many: bool,
+    /// The last lookup had addresses of a family that the name lacked.
+    has_other_family: bool,
 }
 
 /// A backend, as far as it matters here.
@@ -141,6 +143,7 @@ impl HostNames {
                     addresses: BTreeMap::new(),
                     failing: false,
                     too_many: false,
+                    has_other_family: false,
                 });
                 names.list.len() - 1
             });
@@ -353,9 +356,36 @@ impl Name {
         }
     }
 
+    /// A host that gets an AAAA record beside its A record is still one backend. So a new family counts only if the name
+    /// has no other address left.
+    fn drop_other_family(&mut self, found: &mut Vec<BackendId>, steps: &mut Vec<Step>) {
+        let is_ipv4 = |backend: &BackendId| backend.default_locator().is_ipv4();
+        let current = self.addresses.iter();
+        let current =
+            current.filter(|(_, state)| matches!(state, State::Here { .. } | State::New { .. }));
+        let families = BTreeSet::from_iter(current.map(|(backend, _)| is_ipv4(backend)));
+        let is_known = |backend: &BackendId| families.contains(&is_ipv4(backend));
+        let other = found.iter().copied().find(|backend| !is_known(backend));
+        let other = other.filter(|_| found.iter().any(is_known));
+        let was_reported = std::mem::replace(&mut self.has_other_family, other.is_some());
+        let Some(other) = other else {
+            return;
+        };
+        found.retain(is_known);
+        if !was_reported {
+            let text = format!(
+                "host name {0}: {other} is of another address family, and is not added. After a restart it would be a \
+                 second backend: write name:{0}, or one address",
+                self.name
+            );
+            steps.push(Step::Say(Level::Warning, text));
+        }
+    }
+
     fn found(&mut self, mut found: Vec<BackendId>, now: Mono, steps: &mut Vec<Step>) {
         found.sort_unstable();
         found.dedup();
+        self.drop_other_family(&mut found, steps);
         let too_many = found.len() > MAX_ADDRESSES;
         if too_many && !self.too_many {
             let text = format!(

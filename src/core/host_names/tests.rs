@@ -314,3 +314,21 @@ fn a_name_with_very_many_addresses_fills_nothing() {
     let said = "host name imap.example.com: has 1000 addresses, of which only 256 are looked at";
     assert_eq!(rig.lines(30), [said]);
 }
+
+#[test]
+fn a_new_family_is_added_only_if_no_other_address_is_left() {
+    let ipv6 = BackendId::new("2001:db8::1".parse().unwrap());
+    let mut rig = Rig::new(&[1]);
+    for (second, warnings) in [(1, 1), (2, 0)] {
+        rig.names.resolved(0, Ok(vec![ip(1), ipv6]), at(second));
+        let steps = rig.steps(second);
+        let is_warning =
+            |step: &Step| matches!(step, Step::Say(_, text) if text.contains("name:imap"));
+        assert!(
+            steps.len() == warnings && steps.iter().all(is_warning),
+            "{steps:?}"
+        );
+    }
+    rig.names.resolved(0, Ok(vec![ipv6]), at(3));
+    assert_eq!(rig.commands(3).len(), 1);
+}

@@ -58,7 +58,7 @@ pub(super) fn prepare(
 ) -> Result<(), Refused> {
     let who = faults::account(settings).map_err(Refused::config)?;
     faults::report(&Subject {
-        file: &args.file,
+        file: Some(&args.file),
         settings,
         to_make: Some(to_make),
         who: who.as_ref(),
@@ -315,7 +315,7 @@ fn apply(
             .map_err(|error| logged(vec![format!("reload: {error}; nothing was changed")]))?;
         level.set(&new.log_level);
         http.store(Arc::new(served));
-        let of_rights = faults::permission_warnings(&file, &new, true);
+        let of_rights = faults::permission_warnings(Some(&file), &new, true);
         warn(&of_rights);
         warnings.extend(of_rights);
         let waiting = changes

@@ -54,8 +54,8 @@ pub struct Fault {
 
 /// What there is to look at.
 pub struct Subject<'s> {
-    /// The configuration file.
-    pub file: &'s Path,
+    /// The configuration file, which reloads must be able to read. `None`: it is a copy that they will not read.
+    pub file: Option<&'s Path>,
     /// What the configuration file says.
     pub settings: &'s Config,
     /// Listeners that must be made; `None`: Dovecot's master hands them over.
@@ -393,12 +393,18 @@ fn files(
 }
 
 /// What will not work for the user who runs, though the proxy does. `names_user`: say who lacks a right.
-pub(super) fn permission_warnings(file: &Path, settings: &Config, names_user: bool) -> Vec<String> {
+pub(super) fn permission_warnings(
+    file: Option<&Path>,
+    settings: &Config,
+    names_user: bool,
+) -> Vec<String> {
     let mut said = Vec::new();
     let mut say = |sentence, error: &(dyn Error + 'static)| {
         said.push(by_whom(sentence, error, settings, names_user));
     };
-    if let Err(error) = File::open(file) {
+    if let Some(file) = file
+        && let Err(error) = File::open(file)
+    {
         let file = file.display();
         let sentence = format!("{file}: {error}: every reload and upgrade will fail");
         say(sentence, &error);
@@ -451,6 +457,15 @@ pub fn state_folder_warning(settings: &Config, who: &Account) -> Option<String> 
     (access == Err(nix::errno::Errno::EACCES)).then(|| {
         format!("state_path: {user} cannot write {folder}, so `homing run` saves no state: chown {user} {folder}")
     })
+}
+
+/// Whether `who` cannot enter the folder of `file`. Configuration tools have a new file checked in such a folder.
+pub fn is_in_private_folder(file: &Path, who: &Account) -> bool {
+    let Ok(real) = file.canonicalize() else {
+        return false;
+    };
+    let access = who.borrowed(|| may(&real, AccessFlags::F_OK));
+    matches!(access, Ok(Err(nix::errno::Errno::EACCES)))
 }
 
 /// The user of the settings, where this process is another one.

@@ -250,7 +250,7 @@ fn start_service(
         who => who,
     };
     faults::report(&Subject {
-        file: &args.file,
+        file: Some(&args.file),
         settings: &settings,
         to_make: None,
         who: who.as_ref(),

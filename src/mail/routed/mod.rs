@@ -251,6 +251,8 @@ pub enum FailureSource {
     Backend,
     /// The backend offers no TLS where it must, or the handshake has failed.
     Tls,
+    /// This host lacks a source port, a source address or a descriptor for the connection.
+    Socket,
 }
 
 /// What the shell is to do. An action for a peer that is closed does nothing.

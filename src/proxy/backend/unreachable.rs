@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use crate::backend::link::BackendLink;
 use homing_dial::backend::{DialPlan, UpstreamError, inquire_all};
 use homing_wire::identity::{BackendId, BackendService};
+use homing_wire::outcomes::WINDOW;
 
 /// The time for a probe's connection: the first packet, and two retransmissions.
 const PROBE_LIMIT: Duration = Duration::from_millis(3500);
@@ -34,6 +35,8 @@ pub struct Unreachable {
     confirmed: ArcSwap<BTreeSet<BackendService>>,
     /// When each backend was confirmed as unreachable.
     confirmed_at: Mutex<BTreeMap<BackendService, Mono>>,
+    /// The last connection for which the kernel had no source port or no source address.
+    last_without_source: Mutex<Option<(BackendService, Mono)>>,
 }
 
 /// Whether this error of a connection says that packets get no answer.
@@ -124,6 +127,24 @@ impl Unreachable {
             return None;
         }
         self.confirmed_at.lock().get(&backend).copied()
+    }
+
+    /// A client's connection to this backend has failed with `error`.
+    pub(crate) fn note_error(&self, backend: BackendService, error: &io::Error, now: Mono) {
+        if is_silence(error) {
+            self.suspect(backend);
+        } else if matches!(
+            error.kind(),
+            ErrorKind::AddrNotAvailable | ErrorKind::AddrInUse
+        ) {
+            *self.last_without_source.lock() = Some((backend, now));
+        }
+    }
+
+    /// The backend for which a source port or a source address was missing, for as long as the verdict counts a failure.
+    pub fn without_source(&self, now: Mono) -> Option<BackendService> {
+        let (backend, at) = (*self.last_without_source.lock())?;
+        (now.duration_since(at).as_secs() < WINDOW).then_some(backend)
     }
 
     /// Packets to this backend got no answer.

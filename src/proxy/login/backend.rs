@@ -4,7 +4,7 @@ use std::io;
 use std::ops::ControlFlow;
 
 use homing_dial::backend::{
-    CONNECT_TIMEOUT, DialError, DialOptions, FENCED, Opening, ProxyHeader, UpstreamError,
+    CONNECT_TIMEOUT, DialError, DialOptions, FENCED, Opening, ProxyHeader, Upstream, UpstreamError,
 };
 use homing_mail::log::BackendFailureKind;
 use homing_mail::session::{BackendManner, Destination};
@@ -23,6 +23,13 @@ use crate::limits::backend_turns::Contact;
 use crate::sockets::buffers::{Side, Width};
 use crate::thread::context::SessionContext;
 use crate::token::Token;
+
+/// Whether this error of a connect comes from the backend or the network. Others are this host's, such as a lack of
+/// source ports, and a wait for the backend would not end them.
+fn shows_absence(error: &io::Error) -> bool {
+    use io::ErrorKind::{ConnectionRefused, ConnectionReset};
+    is_silence(error) || matches!(error.kind(), ConnectionRefused | ConnectionReset)
+}
 
 impl Login {
     /// The backend has accepted the connection.
@@ -148,19 +155,15 @@ impl Login {
         };
         let dialer = context.placement.dialer(&service.link);
         match dialer.dial(plan, options, context.io) {
-            Ok(upstream) => self.backend = Some(upstream),
+            Ok(upstream) => {
+                self.backend = Some(upstream);
+                self.lacks_socket = false;
+            }
             Err(DialError::Fenced) => {
                 self.session
                     .fail(FENCED, BackendFailureKind::Placement, context.time())
             }
-            Err(DialError::Io(error)) => {
-                let why = format!("connection failed: {error}");
-                match is_silence(&error) || error.kind() == io::ErrorKind::ConnectionRefused {
-                    true => self.backend_absent(why, context),
-                    // This proxy lacks descriptors or its source address.
-                    false => self.backend_lost(why, BackendFailureKind::Connection, context),
-                }
-            }
+            Err(DialError::Io(error)) => self.backend_ended(Some(&error), context),
         }
     }
 
@@ -231,24 +234,25 @@ impl Login {
         }
     }
 
-    /// The backend has closed the connection, or that has failed with `error`.
+    /// The backend has closed the connection, or that has failed with `error`. epoll reports some errors at the connect,
+    /// and io_uring later.
     pub(super) fn backend_ended(
         &mut self,
         error: Option<&io::Error>,
         context: &mut SessionContext<'_>,
     ) {
-        if let Some(backend) = self
-            .session
-            .backend()
-            .filter(|_| error.is_some_and(is_silence))
-        {
-            context.link.proxy.unreachable.suspect(backend);
+        if let Some((backend, error)) = self.session.backend().zip(error) {
+            let unreachable = &context.link.proxy.unreachable;
+            unreachable.note_error(backend, error, context.now);
         }
+        let is_connected = self.backend.as_ref().is_some_and(Upstream::is_connected);
+        let of_connect = error.filter(|_| !is_connected);
+        self.lacks_socket = of_connect.is_some_and(homing_os::is_local_fault);
         let why = match error {
             Some(error) => format!("connection failed: {error}"),
             None => "connection closed by the backend".to_owned(),
         };
-        match self.session.awaits_greeting() {
+        match self.session.awaits_greeting() && of_connect.is_none_or(shows_absence) {
             true => self.backend_absent(why, context),
             false => self.backend_lost(why, BackendFailureKind::Connection, context),
         }

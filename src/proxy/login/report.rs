@@ -80,7 +80,7 @@ impl Login {
             if let Some(failure) = failure {
                 self.count_failure(&failure, context);
                 self.record_failure(&failure, context);
-                self.has_backend_error = false;
+                (self.has_backend_error, self.lacks_socket) = (false, false);
                 context.placement.failed(failure, context.now);
             }
         }
@@ -207,6 +207,7 @@ impl Login {
             } => {
                 let known = match trouble {
                     _ if event.is_user_limit() => Some(Reason::UserLimit { is_temporary: true }),
+                    BackendFailureKind::Connection if self.lacks_socket => Some(Reason::NoSocket),
                     _ if *is_provokable => Some(Reason::ClientRequest),
                     BackendFailureKind::Placement => self.obstacle(service, placement),
                     // Only the auth service comes before the choice of a backend.

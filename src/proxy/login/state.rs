@@ -87,6 +87,8 @@ pub(crate) struct Login {
     pub(super) stalled: Option<WaitingLoginGuard>,
     /// The backend has responded to the last try with a temporary failure, other than a user's own limit.
     pub(super) has_backend_error: bool,
+    /// The last connect has failed for a lack of this host, such as of source ports.
+    pub(super) lacks_socket: bool,
     /// `Some` if an operator traces any user: this may turn out to be that one.
     pub(super) trace: Option<Box<LoginTrace>>,
 }
@@ -130,6 +132,7 @@ impl Login {
             entered: None,
             stalled: None,
             has_backend_error: false,
+            lacks_socket: false,
         }))
     }
 

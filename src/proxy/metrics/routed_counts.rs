@@ -48,7 +48,13 @@ impl RoutedCounts {
         let counter = match source {
             Some(FailureSource::Backend) => &self.deferred_by_backend,
             Some(FailureSource::Mailbox) => &self.deferred_for_quota,
-            Some(FailureSource::Request | FailureSource::Spool | FailureSource::Tls) | None => {
+            Some(
+                FailureSource::Request
+                | FailureSource::Spool
+                | FailureSource::Tls
+                | FailureSource::Socket,
+            )
+            | None => {
                 return;
             }
         };

@@ -91,6 +91,7 @@ impl Hold {
             (Some(fault), ..) => Reason::Home(fault),
             (_, Some(FailureSource::Request), _) => Reason::ClientRequest,
             (_, Some(FailureSource::Spool), _) => Reason::Spool,
+            (_, Some(FailureSource::Socket), _) => Reason::NoSocket,
             (_, _, HoldState::Held(_)) => Reason::Backend(Trouble::Connection),
             _ => placement
                 .obstacle(self.tag(), &self.user_and_mailbox(names).1)

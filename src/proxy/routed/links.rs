@@ -18,7 +18,6 @@ use super::context::{LinkOwner, RoutedContext};
 use super::hold::Hold;
 use super::link::RoutedLink;
 use crate::backend::link::Caller;
-use crate::backend::unreachable::is_silence;
 use crate::sockets::keepalive::keep_alive;
 use crate::sockets::lingering::close_at_once;
 use crate::thread::closing::EndedConnection;
@@ -105,7 +104,7 @@ impl Client {
     }
 
     fn connect(
-        &self,
+        &mut self,
         id: UpstreamId,
         target: Target,
         env: &mut RoutedContext<'_>,
@@ -130,12 +129,14 @@ impl Client {
             prepare: (protocol == RoutedProtocol::Doveadm).then_some(prepare_for_command),
         };
         let dialer = env.placement.dialer(&self.service.link);
-        let upstream = dialer
-            .dial(plan, options, env.io)
-            .map_err(|error| match error {
-                DialError::Fenced => UpstreamFailure::Aborted(FENCED),
-                DialError::Io(error) => UpstreamFailure::Connect(error.to_string()),
-            })?;
+        let upstream = match dialer.dial(plan, options, env.io) {
+            Ok(upstream) => upstream,
+            Err(DialError::Fenced) => return Err(UpstreamFailure::Aborted(FENCED)),
+            Err(DialError::Io(error)) => {
+                self.note_error(address, &error, env);
+                return Err(UpstreamFailure::Connect(error.to_string()));
+            }
+        };
         entry.insert(LinkOwner::Client(self.key, id));
         Ok(RoutedLink::new(upstream, token, address))
     }
@@ -164,9 +165,8 @@ impl Client {
             }
             driver::Event::Ended(_, error) => {
                 let error = error.unwrap_or_else(|| io::ErrorKind::UnexpectedEof.into());
-                if is_silence(&error) {
-                    env.link.proxy.unreachable.suspect(link.address());
-                }
+                let address = link.address();
+                self.note_error(address, &error, env);
                 self.link_failed(id, error.to_string(), env);
             }
             driver::Event::WriteClosed(_) => {
@@ -238,16 +238,30 @@ impl Client {
             && !link.is_reused()
             && error.kind() != TlsErrorKind::Other
         {
-            for hold in self.holds.values_mut() {
-                if hold
-                    .target()
-                    .is_some_and(|target| target.address == link.address())
-                {
-                    hold.source.get_or_insert(FailureSource::Tls);
-                }
-            }
+            self.blame(link.address(), FailureSource::Tls);
         }
         self.link_failed(id, error.explain(TlsPeer::Backend), env);
+    }
+
+    /// The connection to this backend has failed with `error`, at its connect or later.
+    fn note_error(&mut self, backend: BackendService, error: &io::Error, env: &RoutedContext<'_>) {
+        let unreachable = &env.link.proxy.unreachable;
+        unreachable.note_error(backend, error, env.now);
+        if homing_os::is_local_fault(error) {
+            self.blame(backend, FailureSource::Socket);
+        }
+    }
+
+    /// Tells the holds at this backend why they fail.
+    fn blame(&mut self, backend: BackendService, source: FailureSource) {
+        for hold in self.holds.values_mut() {
+            if hold
+                .target()
+                .is_some_and(|target| target.address == backend)
+            {
+                hold.source.get_or_insert(source);
+            }
+        }
     }
 
     fn link_failed(&mut self, id: UpstreamId, why: String, env: &mut RoutedContext<'_>) {

@@ -18,6 +18,7 @@ use crate::listening::role::{self, HandedSocket};
 use crate::proxy::mail;
 use crate::proxy::mail_auth::MailAuth;
 use crate::schema::table::Spec;
+use crate::tier::families;
 use crate::tier::fencing;
 use crate::tier::health;
 use crate::tier::lookups::CachedNetwork;
@@ -125,6 +126,7 @@ pub(crate) fn resolve(
     s.login_source_ips = mail::sources(document, network, problems);
     tags::check(&document.tags, &s, problems);
     mail::check_backends(&s, network, at, problems);
+    families::check(&s, at, network, problems);
     warn_of_unnamed_balancers(&s, problems);
     warn_of_lonely_checks(&s, sockets, problems);
     fencing::check(&s, document.place(key::director_fencing), problems);

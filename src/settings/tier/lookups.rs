@@ -126,6 +126,14 @@ impl Network for CachedNetwork<'_> {
         self.network.is_local(ip)
     }
 
+    fn own_addresses_error(&self) -> Option<io::Error> {
+        self.network.own_addresses_error()
+    }
+
+    fn lacks_family(&self, ip: IpAddr) -> bool {
+        self.network.lacks_family(ip)
+    }
+
     fn host_name(&self) -> Option<String> {
         self.network.host_name()
     }

@@ -7,6 +7,7 @@
 //! | `named_proxies` | a list of proxies that are known by name |
 //! | `lookups` | their host names, looked up side by side |
 //! | `network` | what settings need to know of this machine and its network |
+//! | `families` | what does not fit this machine's address families |
 //! | `fencing` | what `director_fencing` needs of the other settings |
 //! | `health` | the `[[health_check]]` tables |
 //! | `witness_checks` | the default checks that a witness takes from the proxies |
@@ -15,6 +16,7 @@
 //! | `tags` | the `[[tag]]` tables |
 //! | `user_map` | where the homes of users are written |
 
+pub(crate) mod families;
 pub(crate) mod fencing;
 pub mod health;
 pub(crate) mod lookups;

@@ -1,7 +1,7 @@
 //! What settings need to know of this machine and its network. Tests answer without one.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::path::{Path, PathBuf};
 
 use homing_os::resolver;
@@ -37,6 +37,16 @@ pub trait Network: Sync {
 
     /// True when packets to the address end on this machine.
     fn is_local(&self, ip: IpAddr) -> bool;
+
+    /// Why [`Network::is_local`] is false for all addresses of a family. `None`: it can tell.
+    fn own_addresses_error(&self) -> Option<io::Error> {
+        None
+    }
+
+    /// Whether this machine has the family of the address switched off.
+    fn lacks_family(&self, _ip: IpAddr) -> bool {
+        false
+    }
 
     /// The name that this machine has for itself, without asking DNS.
     fn host_name(&self) -> Option<String> {
@@ -150,6 +160,19 @@ impl Network for SystemNetwork {
         is_own(ip) || !binds_anywhere(ip) && UdpSocket::bind((ip, 0)).is_ok()
     }
 
+    fn own_addresses_error(&self) -> Option<io::Error> {
+        let families = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
+        let error = getifaddrs().err()?;
+        families
+            .into_iter()
+            .any(binds_anywhere)
+            .then(|| error.into())
+    }
+
+    fn lacks_family(&self, ip: IpAddr) -> bool {
+        homing_os::lacks_family(ip)
+    }
+
     fn real_path(&self, path: &Path) -> PathBuf {
         let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
             return path.to_owned();
@@ -175,6 +198,7 @@ impl Network for SystemNetwork {
     }
 }
 
+/// False if the addresses cannot be listed, which [`Network::own_addresses_error`] reports.
 fn is_own(ip: IpAddr) -> bool {
     let mut own = getifaddrs().into_iter().flatten();
     own.any(|address| network_of(&address).is_some_and(|own| own.contains(&ip)))

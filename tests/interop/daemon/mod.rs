@@ -2,6 +2,7 @@
 
 pub mod container;
 pub mod default_admin;
+pub mod hosts;
 pub mod keeper;
 pub mod listeners;
 pub mod lookup_listeners;

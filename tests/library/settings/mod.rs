@@ -46,6 +46,7 @@ mod support {
 mod advice;
 mod causes;
 mod errors;
+mod families;
 mod fencing;
 mod good;
 mod health;

@@ -303,6 +303,24 @@ mod interop {
         assert_eq!(status, 0, "{out}{err}");
     }
 
+    /// As Ansible's `validate` does it.
+    #[test]
+    fn a_file_in_a_private_folder_passes_with_a_note() {
+        let site = of_nobody();
+        site.write();
+        let copy = site.path("private/.source.toml");
+        std::fs::create_dir(site.path("private")).unwrap();
+        set_mode(&site.path("private"), 0o700);
+        for (first_line, expected) in [("", 0), ("bakends = 1\n", 78)] {
+            std::fs::write(&copy, first_line.to_owned() + &site.text()).unwrap();
+            let mut command = Command::new(PROGRAM);
+            command.args(["check", "-c"]).arg(&copy);
+            let (status, out, err) = run(command);
+            assert_eq!(status, expected, "{out}{err}");
+            assert_eq!(out.contains("rights were not checked"), expected == 0);
+        }
+    }
+
     /// 2e0e5bd's kind of start: what will not work is told, and the rest works.
     #[test]
     fn settings_that_only_root_may_read_are_told_of_at_the_start() {
