@@ -59,7 +59,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all help demo unit test test-interop test-driver test-optimised lint doc lint-scripts deny test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos old-program test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-oldest-rust test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-ordinary-days test-director-guide test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-loadgen bench-certificates bench-sessions bench-scale bench-long-link bench-recovery bench-migration soak pictures screenshots site pgo deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check periodic-check
+.PHONY: all help demo unit test test-interop test-driver test-optimised lint doc lint-scripts deny test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos old-program test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-oldest-rust test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-ordinary-days test-director-guide test-ansible test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-loadgen bench-certificates bench-sessions bench-scale bench-long-link bench-recovery bench-migration soak pictures screenshots site pgo deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check periodic-check
 
 ## Every day
 
@@ -233,6 +233,10 @@ test-ordinary-days: $(if $(DEB),,deb) ## the production example through backups,
 test-director-guide: $(if $(DEB),,deb) ## three directors with poolmon follow docs/migrate to its end, and go back
 	sh tests/setup.sh
 	STAGES="$(ONLY)" sh tests/lab/packages/run.sh $(or $(DEB),target/packages/homing_*.deb) guide
+
+test-ansible: $(if $(DEB),,deb) ## the manual's play, with a real Ansible; DEB=FILE as above
+	sh tests/setup.sh
+	sh tests/lab/packages/run.sh $(or $(DEB),target/packages/homing_*.deb) ansible
 
 # Some phases: make test-kubernetes ONLY="chart rollout"
 test-kubernetes: ## the Helm chart and the compose file on a real Kubernetes; needs micromamba

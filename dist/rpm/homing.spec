@@ -48,6 +48,7 @@ done
 for dir in filter.d action.d jail.d; do
     install -D -m 0644 "fail2ban/$dir/homing.conf" "%{buildroot}/etc/fail2ban/$dir/homing.conf"
 done
+install -D -m 0644 needrestart/homing.conf %{buildroot}/etc/needrestart/conf.d/homing.conf
 docs=%{buildroot}/usr/share/doc/homing
 mkdir -p "$docs"
 cp -r README.md SECURITY.md CHANGELOG.md tuning.md LICENSE-MIT LICENSE-APACHE docs html loadgen "$docs"
@@ -62,6 +63,7 @@ ln -s ../../../homing/dovecot-2.3.conf ../../../homing/dovecot-2.4.conf "$docs/e
 # Only a first installation makes it. rpm would replace an unchanged one at an upgrade, even with noreplace.
 %ghost %config(noreplace) %attr(0644, root, root) /etc/homing/homing.toml
 %config(noreplace) /etc/fail2ban/*/homing.conf
+%config(noreplace) /etc/needrestart/conf.d/homing.conf
 %{_unitdir}/homing.service
 %{_sysusersdir}/homing.conf
 /usr/share/bash-completion/completions/homing

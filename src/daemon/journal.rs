@@ -17,6 +17,8 @@ use super::log_queue::LogQueue;
 use homing_wire::escape::escape_controls;
 
 const SOCKET: &str = "/run/systemd/journal/socket";
+/// `LOG_MAIL`, by which rsyslog sorts the lines beside those of Postfix and Dovecot.
+const MAIL_FACILITY: &str = "2";
 
 /// What sends datagrams to the journal. Does not wait for a journal that is stalled.
 ///
@@ -54,6 +56,7 @@ fn datagram(event: &Event<'_>) -> Vec<u8> {
         Level::TRACE => "7",
     };
     fields.put("PRIORITY", priority);
+    fields.put("SYSLOG_FACILITY", MAIL_FACILITY);
     fields.put("SYSLOG_IDENTIFIER", "homing");
     fields.put("TARGET", meta.target());
     if let (Some(file), Some(line)) = (meta.file(), meta.line()) {
@@ -140,6 +143,7 @@ mod tests {
         let datagram = sent.recv().unwrap();
         for (name, value) in [
             ("PRIORITY", "4"),
+            ("SYSLOG_FACILITY", "2"),
             ("SYSLOG_IDENTIFIER", "homing"),
             ("MESSAGE", "two\nlines"),
             ("HOMING_SESSION", "AbC+1\\u202e"),

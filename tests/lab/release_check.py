@@ -30,6 +30,7 @@ GATE = {
     "packages": "make test-optimised package-test",
     "ordinary-days": "make test-ordinary-days",
     "director-guide": "make test-director-guide",
+    "ansible": "make test-ansible",
     "released": "make test-released",
     "release": "make release-test",
 }

@@ -34,7 +34,8 @@ cmp "$old" "$dir/etc/homing/homing.toml" || fail "an upgrade has replaced the co
 for file in usr/bin/homing usr/share/homing/tier.toml usr/lib/systemd/system/homing.service usr/lib/sysusers.d/homing.conf \
     usr/bin/homing-loadgen usr/share/man/man1/homing-loadgen.1 usr/share/doc/homing/loadgen/README.md \
     usr/share/man/man1/homing-status.1 usr/share/doc/homing/README.md usr/share/homing/dovecot-2.3.conf \
-    usr/share/homing/homing-alerts.yml usr/share/man/man8/homing-upgrade.8 usr/share/doc/homing/html/index.html; do
+    usr/share/homing/homing-alerts.yml usr/share/man/man8/homing-upgrade.8 usr/share/doc/homing/html/index.html \
+    etc/needrestart/conf.d/homing.conf; do
     ls "$dir/$file" > /dev/null 2>&1 || ls "$dir/$file".gz > /dev/null || fail "no $file in the package"
 done
 "$dir/usr/bin/homing" check -c "$dir/usr/share/homing/homing.toml" || fail "the settings in the package are wrong"

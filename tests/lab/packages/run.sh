@@ -3,7 +3,7 @@
 # beside a real Dovecot, used, upgraded, removed and purged. Beside these, the pages of docs/start on a whole site.
 # Needs root and debootstrap.
 #
-#   tests/lab/packages/run.sh PACKAGE.deb [bookworm|trixie|start|tuning|walk|days|guide]
+#   tests/lab/packages/run.sh PACKAGE.deb [bookworm|trixie|start|tuning|untidy|walk|days|guide|ansible]
 #
 #   EVENTS            for `days`, which runs only when it is named: some of the events of tests/lab/days
 #   STAGES            for `guide`, likewise: the stages of tests/lab/guide that lose a backend. `walk` is the first one
@@ -26,7 +26,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 PATIENCE=90
 
 package=$(realpath "$1")
-releases=${2:-bookworm trixie start tuning walk}
+releases=${2:-bookworm trixie start tuning untidy walk}
 
 say() {
     echo "tests/lab/packages: $*" >&2
@@ -660,6 +660,8 @@ steps() {
 . "$here/tuning.sh"
 # shellcheck source=tests/lab/packages/days.sh
 . "$here/days.sh"
+# shellcheck source=tests/lab/packages/untidy.sh
+. "$here/untidy.sh"
 
 # The installed demo needs neither root nor the source.
 run_demo() {
@@ -729,6 +731,8 @@ for release in $releases; do
     case $release in
     start) test_start ;;
     tuning) test_tuning ;;
+    untidy) test_untidy ;;
+    ansible) test_ansible ;;
     days) test_days ;;
     walk | guide) test_guide "$release" ;;
     *) test_release "$release" ;;
@@ -736,8 +740,8 @@ for release in $releases; do
     running="$running $!"
 done
 tests=$running
-# The ordinary days and the whole guide test the program, in whatever package.
-if [ "$releases" = days ] || [ "$releases" = guide ]; then
+# The ordinary days, the whole guide and the play test the program, in whatever package.
+if [ "$releases" = days ] || [ "$releases" = guide ] || [ "$releases" = ansible ]; then
     wait $tests
     running=
     exit

@@ -5,14 +5,15 @@
 CLIENT=192.0.2.50
 SITE_PACKAGES="postfix haproxy prometheus nftables curl openssl ca-certificates"
 
-# What a fresh Debian 12 without Dovecot needs for that, as a layer above its root. Made once.
-make_site_layer() (
-    layer=$cache/site-layer
+# make_layer NAME PACKAGES [BEFORE [AFTER]]: these packages as a layer above a fresh Debian 12, with commands that run
+# before and after their installation. Made once.
+make_layer() (
+    layer=$cache/$1-layer
     exec 8> "$layer.lock"
     flock 8
-    [ "$(cat "$layer.complete" 2> /dev/null)" != "$SITE_PACKAGES" ] || return 0
+    [ "$(cat "$layer.complete" 2> /dev/null)" != "$2" ] || return 0
     rm -rf --one-file-system "$layer" "$layer.work"
-    mkdir "$layer" "$layer.work" "$scratch/layer"
+    mkdir "$layer" "$layer.work" "$scratch/$1-layer"
     unshare --mount sh -ec '
         mount -t overlay -o "lowerdir=$1,upperdir=$2,workdir=$2.work" overlay "$3"
         mount --rbind /dev "$3/dev"
@@ -22,20 +23,27 @@ make_site_layer() (
         chmod 755 "$3/usr/sbin/policy-rc.d"
         chroot "$3" sh -ec "
             export DEBIAN_FRONTEND=noninteractive
-            dpkg --purge \$(dpkg-query -W -f \"\\\${Package} \" \"dovecot-*\")
-            echo postfix postfix/mailname string mx.example.org | debconf-set-selections
+            $5
             apt-get update -q
             apt-get install -q -y --no-install-recommends -o Dpkg::Options::=--force-unsafe-io $4
-            systemctl disable postfix haproxy prometheus
-            postconf myhostname=mx.example.org mydestination=
+            $6
             rm -r /usr/sbin/policy-rc.d /var/lib/apt/lists/* /var/cache/apt/archives/*.deb"
-    ' sh "$cache/mail-bookworm" "$layer" "$scratch/layer" "$SITE_PACKAGES" > "$layer.log" 2>&1 || {
+    ' sh "$cache/mail-bookworm" "$layer" "$scratch/$1-layer" "$2" "${3:-}" "${4:-}" > "$layer.log" 2>&1 || {
         tail -n 20 "$layer.log" >&2
-        say "the packages of the site could not be installed"
+        say "these packages could not be installed: $2"
         exit 1
     }
-    echo "$SITE_PACKAGES" > "$layer.complete"
+    echo "$2" > "$layer.complete"
 )
+
+# What a fresh Debian 12 without Dovecot needs for the site.
+make_site_layer() {
+    make_layer site "$SITE_PACKAGES" '
+        dpkg --purge $(dpkg-query -W -f "\${Package} " "dovecot-*")
+        echo postfix postfix/mailname string mx.example.org | debconf-set-selections' '
+        systemctl disable postfix haproxy prometheus
+        postconf myhostname=mx.example.org mydestination='
+}
 
 # add_host ROOT ADDRESS: boots one. Its first process is $another.
 add_host() {
