@@ -113,7 +113,7 @@ add_listener() {
 test_ansible() {
     boot_with ansible "ansible-core python3-apt"
     printf '[proxies]\nlocalhost ansible_connection=local ansible_become=false\n' > "$inside/root/inventory"
-    page operate/ansible.md -e '1,/^```yaml/d' -e '/^```/,$d' > "$inside/root/homing.yml"
+    python3 -B "$here/ansible_play.py" > "$inside/root/homing.yml"
     # `configure` edits the package's file, which the play replaces.
     install -D -m 644 /dev/null "$inside/etc/homing/homing.toml"
     configure
