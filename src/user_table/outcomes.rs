@@ -2,16 +2,18 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use crossbeam::utils::CachePadded;
-use homing_core::Mono;
 use homing_core::delayed_logins::DelayedLogins;
+use homing_core::failures::Reason;
 use homing_core::listener_faults::ListenerFaults;
 use homing_core::outcomes::{Attempt, OutcomeLog, Rejections, SampleGate};
 use homing_core::pairs::PairRole;
 use homing_core::regular_users::RegularUsers;
 use homing_core::rejected_logins::{FailedLogin, RejectedLogins};
 use homing_core::snapshot::BackendView;
+use homing_core::{DelayReason, Mono};
 use homing_mail::penalty::network;
 use homing_wire::health::UserLogins;
 use homing_wire::identity::BackendId;
@@ -51,6 +53,8 @@ pub struct Outcomes {
     pub listener_faults: Mutex<ListenerFaults>,
     /// Right passwords that have waited for the limits of their address.
     pub delayed_logins: Mutex<DelayedLogins>,
+    /// The last user who had [`Fault::Ring`] has waited for a move.
+    waits_for_moves: AtomicBool,
 }
 
 impl Default for Outcomes {
@@ -66,11 +70,28 @@ impl Default for Outcomes {
             rejections: Mutex::default(),
             listener_faults: Mutex::default(),
             delayed_logins: Mutex::default(),
+            waits_for_moves: AtomicBool::new(false),
         }
     }
 }
 
 impl Outcomes {
+    /// What a failure counts as in the verdict, as [`Reason::fault`]. Releases share [`Fault::Ring`] for the ring and
+    /// for moves, so this notes which of them it is.
+    pub fn fault_of(&self, reason: Reason) -> Option<Fault> {
+        let fault = reason.fault()?;
+        if fault == Fault::Ring {
+            let is_move = reason == Reason::TimedOut(DelayReason::Killing);
+            self.waits_for_moves.store(is_move, Ordering::Relaxed);
+        }
+        Some(fault)
+    }
+
+    /// Whether the last user with [`Fault::Ring`] has waited for a move.
+    pub fn waits_for_moves(&self) -> bool {
+        self.waits_for_moves.load(Ordering::Relaxed)
+    }
+
     /// Records an outcome. The gate holds for further attempts with the same backend, protocol and outcome.
     pub fn record(&self, attempt: Attempt, outcome: UserOutcome, now: Mono) -> SampleGate {
         self.shard(attempt.backend)
@@ -364,6 +385,7 @@ impl Transfer for Outcomes {
             listener_faults: _,
             delayed_logins: _,
             rejected_logins: _,
+            waits_for_moves: _,
         } = self;
         let proven = proven.lock().stored();
         if proven != StoredProven::default() {

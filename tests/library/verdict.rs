@@ -4,10 +4,11 @@ use homing_api::verdict::{
     AliasesInForce, Answer, BackendEvidence, BackendUse, Cause, CheckResult, ProxyEvidence,
     ProxyWarning, Standing, TierEvidence, Verdict, judge,
 };
-use homing_core::Mono;
 use homing_core::availability::{Facts, Ring};
+use homing_core::failures::Reason;
 use homing_core::outcomes::{Attempt, OutcomeLog, Rejections};
 use homing_core::wording::Wording;
+use homing_core::{DelayReason, Mono};
 use homing_kit::situations::model::{ELSEWHERE, HOME, Model, Moment, ONSET, Stage, backend, proxy};
 use homing_kit::situations::{Blamed, SITUATIONS, Situation, fails_if, situation};
 use homing_mail::name::{Aliases, Rules};
@@ -825,4 +826,33 @@ fn the_evidence_of_1_2_0_is_read() {
     }"#;
     let evidence: ProxyEvidence = serde_json::from_str(json).unwrap();
     assert_eq!(evidence.rejected_logins[0].rejected_for_ms, 0);
+}
+
+#[test]
+fn users_wait_for_the_ring_only_if_it_is_not_their_move_or_the_ring_has_a_fault() {
+    let summary = |reason, has_lost_proxy| {
+        let outcomes = Outcomes::default();
+        assert_eq!(
+            outcomes.fault_of(Reason::TimedOut(reason)),
+            Some(Fault::Ring)
+        );
+        let mut stage = situation("director, lookups time out").stage();
+        stage.each_proxy(|proxy| proxy.waits_for_moves = outcomes.waits_for_moves());
+        if has_lost_proxy {
+            stage.lose_proxy(2);
+        }
+        Model::before(&stage).run(&stage, 30).summary
+    };
+    for (reason, has_lost_proxy, expected) in [
+        (
+            DelayReason::Killing,
+            false,
+            "users who are being moved wait",
+        ),
+        (DelayReason::Killing, true, "users wait for the ring"),
+        (DelayReason::Weak, false, "users wait for the ring"),
+    ] {
+        let summary = summary(reason, has_lost_proxy);
+        assert!(summary.contains(expected), "{summary}");
+    }
 }

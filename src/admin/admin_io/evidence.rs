@@ -70,6 +70,7 @@ pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
         unchecked: unchecked(&config),
         proven_services: outcomes.proven_services(),
         rejections,
+        waits_for_moves: outcomes.waits_for_moves(),
         backends,
         closed_tags: closed_tags(&facts.tags),
         warnings: of_listeners

@@ -94,7 +94,7 @@ causes! {
     ChecksFail: "checks_fail", "checks fail", "A backend fails its health checks.";
     NoBackend: "no_backend", "no backend", "No backend of a tag accepts new users.";
     NoProxy: "no_proxy", "no proxy", "No proxy accepts clients.";
-    RingStalled: "ring_stalled", "logins wait", "Logins wait for the ring.";
+    RingStalled: "ring_stalled", "logins wait", "Logins wait for the ring, or for the moves of their users.";
     ProxyFull: "proxy_full", "full", "A proxy has reached one of its limits.";
     SpoolFails: "spool_fails", "defers mail", "A proxy cannot store messages in its spool.";
     DeliveriesDeferred: "deliveries_deferred", "defers mail", "A backend defers deliveries.";

@@ -195,6 +195,9 @@ pub struct ProxyEvidence {
     pub proven_services: Vec<(BackendId, String)>,
     /// Faults that keep clients from being served before they are counted, each with its duration in seconds.
     pub rejections: Vec<(Fault, u64)>,
+    /// The users with [`Fault::Ring`] wait for moves, and not for the ring.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub waits_for_moves: bool,
     /// All backends of the ring.
     pub backends: Vec<BackendEvidence>,
     /// The tags in use of which no backend accepts new users. The empty name stands for users without a tag.

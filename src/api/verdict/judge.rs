@@ -8,8 +8,8 @@ use super::evidence::TierEvidence;
 use super::outcomes::{FAILING_PER_SERVED, is_delivery, users_with};
 use super::symptom::{Place, Symptom};
 use super::{
-    aliases, backends, certificates, clocks, lost_users, objections, outcomes, proxies, recovery,
-    text, tls_checks, unchecked,
+    aliases, backends, certificates, clocks, lost_users, moves, objections, outcomes, proxies,
+    recovery, text, tls_checks, unchecked,
 };
 use homing_wire::outcomes::{HOLD, UserOutcome, UserSample};
 
@@ -39,6 +39,7 @@ pub fn judge(tier: &TierEvidence, previous: Option<&Verdict>) -> Option<Verdict>
     symptoms.extend(aliases::symptoms(tier));
     symptoms.extend(clocks::symptoms(tier));
     objections::blame_promotion(&mut symptoms);
+    moves::blame_backends(&mut symptoms, tier);
     let worst = if is_total_outage(&symptoms, tier) {
         Answer::No
     } else {

@@ -12,6 +12,7 @@
 //! | `listeners` | the rules for connections that name no user |
 //! | `delayed_addresses` | the note for an address at which many right passwords wait |
 //! | `objections` | what a proxy finds wrong with its own state |
+//! | `moves` | whether users wait for their moves or for the ring |
 //! | `setup` | accepted settings that have no effect |
 //! | `recovery` | why health leaves a backend as it is |
 //! | `symptom` | what a rule finds at one backend or proxy |
@@ -29,6 +30,7 @@ mod evidence;
 mod judge;
 mod listeners;
 mod lost_users;
+mod moves;
 mod objections;
 mod outcomes;
 mod proxies;

@@ -113,14 +113,14 @@ impl Login {
 
     /// Records a failed login, if the tier may be at fault.
     pub(super) fn record_failure(&self, failure: &Failure, context: &mut SessionContext<'_>) {
-        if let Some(fault) = failure.reason.fault() {
+        let outcomes = &context.placement.user_table().outcomes;
+        if let Some(fault) = outcomes.fault_of(failure.reason) {
             self.record_fault(fault, context);
         } else if matches!(failure.reason, Reason::Credentials | Reason::Denied) {
             let attempt = Attempt {
                 backend: failure.backend,
                 ..self.attempt()
             };
-            let outcomes = &context.placement.user_table().outcomes;
             outcomes.record_rejected_login(attempt, self.client_ip(), context.now);
         }
     }
@@ -147,7 +147,7 @@ impl Login {
         let waited = self.waited(context);
         let hangs = waited > HUNG && !session.is_delay_provokable();
         let fault = match &self.stalled {
-            Some(stalled) => stalled.reason().fault(),
+            Some(stalled) => (context.placement.user_table().outcomes).fault_of(stalled.reason()),
             None if self.has_backend_error && !session.is_delay_provokable() => {
                 (waited > LONG_WAIT).then_some(Fault::BackendError)
             }

@@ -147,10 +147,8 @@ impl Client {
             return (hold.source == Some(FailureSource::Backend)).then_some(Fault::Deferred);
         }
         let lacks_passdb_answer = self.service.passdb.is_some() && hold.found == Default::default();
-        match hold
-            .failure_reason(&self.service.names, env.placement)
-            .fault()?
-        {
+        let reason = hold.failure_reason(&self.service.names, env.placement);
+        match env.placement.user_table().outcomes.fault_of(reason)? {
             // A kick or a move has ended the delivery.
             Fault::Ring if matches!(hold.state, HoldState::Void(Some(_))) => None,
             Fault::Ring if lacks_passdb_answer => Some(Fault::Auth),
