@@ -74,6 +74,16 @@ impl Backend {
         closed.expect("a listening socket");
     }
 
+    /// The next connections get no greeting, as if a full listen queue had dropped them.
+    pub fn forget_connections(&self, count: usize) {
+        self.door.to_forget.store(count, Ordering::SeqCst);
+    }
+
+    /// The connections so far, also the forgotten ones.
+    pub fn connections(&self) -> usize {
+        self.door.connections.load(Ordering::SeqCst)
+    }
+
     /// Logins go on, but no mailbox opens any more.
     pub fn lose_storage(&self) {
         self.door.has_lost_storage.store(true, Ordering::SeqCst);
@@ -99,11 +109,16 @@ impl Backend {
         let listener = Arc::new(listener);
         let arrivals = Arc::clone(&listener);
         let said = Arc::new(Mutex::new(Vec::new()));
-        let (door, flooded) = (Arc::default(), Arc::default());
+        let (door, flooded) = (Arc::<Door>::default(), Arc::default());
         let (all, offer) = (Arc::clone(&said), offer.to_owned());
         let (entrance, sent) = (Arc::clone(&door), Arc::clone(&flooded));
         thread::spawn(move || {
+            let mut forgotten = Vec::new();
             for socket in until_closed(&arrivals) {
+                if entrance.forgets() {
+                    forgotten.push(socket);
+                    continue;
+                }
                 let (said, offer, tls) = (Arc::clone(&all), offer.clone(), tls.clone());
                 let talk = Talk {
                     offer,
@@ -219,9 +234,20 @@ struct Door {
     /// The sessions that are still to hang at STATUS.
     hangs: AtomicUsize,
     has_lost_storage: AtomicBool,
+    connections: AtomicUsize,
+    to_forget: AtomicUsize,
 }
 
 impl Door {
+    /// Counts a new connection, and returns whether it is one of [`Backend::forget_connections`].
+    fn forgets(&self) -> bool {
+        self.connections.fetch_add(1, Ordering::SeqCst);
+        let one_less = |left: usize| left.checked_sub(1);
+        (self.to_forget)
+            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, one_less)
+            .is_ok()
+    }
+
     fn takes_hang(&self) -> bool {
         self.hangs
             .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| {

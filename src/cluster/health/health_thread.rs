@@ -390,6 +390,9 @@ impl Worker {
             .refresh(unfenced, &self.setup.user_table, now);
         let failovers = self.health.failovers_under_way();
         self.setup.mail.failovers.store(Arc::new(failovers));
+        for late in self.setup.mail.backend_turns.take_late() {
+            self.health.hasten(late.id(), late.port(), now);
+        }
         self.begin_probes();
         self.add_configured_backends();
         self.tend_links();
@@ -609,6 +612,10 @@ impl Worker {
             return;
         };
         let result = result.map_err(|error| (probing.failure(&error), error));
+        let begun = probing.running.deadline - probing.timeout;
+        if result.is_ok() {
+            self.note_greeting(probe, begun);
+        }
         self.end_probe(token);
         match result {
             Err((_, UpstreamError::Connect(error))) => self.not_connected(probe, &error),
@@ -620,6 +627,17 @@ impl Worker {
     fn service_of(&self, probe: Probe) -> Option<BackendService> {
         let check = self.checks.get(probe.check)?;
         Some(BackendService::new(probe.backend, check.port))
+    }
+
+    /// Tells the logins at the port of a probe that has passed. A bare connection shows nothing of the listen queue.
+    fn note_greeting(&self, probe: Probe, begun: Mono) {
+        let check = self.checks.get(probe.check);
+        if check.is_some_and(|check| check.protocol != Protocol::Tcp)
+            && !self.health.probes_host_only(probe)
+            && let Some(service) = self.service_of(probe)
+        {
+            self.setup.mail.backend_turns.note_greeting(service, begun);
+        }
     }
 
     fn passed(&mut self, probe: Probe) {

@@ -71,6 +71,8 @@ pub struct Rhythm {
 pub const SPAN: u64 = 60 * Mono::SECOND;
 /// How long a mail server may refuse connections while it restarts. Logins wait as long by default.
 const RESTART_TIME: u64 = 30 * Mono::SECOND;
+/// The least time between two probes, if [`Watch::hasten`] shortens it.
+const SHORTEST_INTERVAL: u64 = 2 * Mono::SECOND;
 /// Most results that are remembered.
 const HISTORY: u32 = u64::BITS;
 
@@ -219,6 +221,14 @@ impl Watch {
         if self.state == State::Down || self.failing.is_some() {
             self.valid_from = now;
             self.next = now;
+        }
+    }
+
+    /// Makes the next probe due now, unless the last one has failed or has only just begun. So a backend in trouble gets
+    /// no more probes than usual.
+    pub fn hasten(&mut self, now: Mono) {
+        if !self.running && self.failing.is_none() && self.state != State::Down {
+            self.next = self.next.min(now.max(self.begun.after(SHORTEST_INTERVAL)));
         }
     }
 

@@ -391,6 +391,18 @@ impl Health {
         due
     }
 
+    /// Logins want to know whether this port greets a new connection. Its most frequent check that reads a greeting
+    /// probes it soon.
+    pub fn hasten(&mut self, backend: BackendId, port: u16, now: Mono) {
+        let plan = |probe: &Probe| &self.policy.checks[probe.check];
+        let watches = self.watches.range_mut(Probe::all_of(backend));
+        let of_port =
+            watches.filter(|(probe, _)| plan(probe).port == port && plan(probe).protocol != "tcp");
+        if let Some((_, watch)) = of_port.min_by_key(|(probe, _)| plan(probe).rhythm.interval) {
+            watch.hasten(now);
+        }
+    }
+
     /// When [`Health::due`] has something next.
     pub fn next_due(&self) -> Option<Mono> {
         let watches = self.watches.iter();

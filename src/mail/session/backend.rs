@@ -201,6 +201,29 @@ impl Session {
         }
     }
 
+    /// Leaves a connection that the backend has forgotten, for a new one. The login keeps its deadline. After its last
+    /// try it goes on waiting.
+    pub fn connect_again(&mut self) {
+        if !self.awaits_greeting() || self.is_abandoned {
+            return;
+        }
+        let tries = self.policy.reconnects;
+        if let Some(login) = self.login.as_mut().filter(|login| login.reconnects < tries)
+            && let Some(place) = login.place
+        {
+            login.reconnects += 1;
+            self.events.push(Event::Again {
+                backend: Some(place.address),
+                trouble: BackendFailureKind::Connection,
+                why: "no greeting, though later connections had one: the backend's listen queue has overflowed"
+                    .to_owned(),
+                attempt: login.failed_tries(),
+            });
+            self.hang_up();
+            self.dial(place);
+        }
+    }
+
     /// Refuses a login whose authorization name a backend might ignore. No password was checked, so it is no guess.
     pub(super) fn refuse_master_login(&mut self, now: Duration) {
         self.events.push(Event::Refused {

@@ -3,7 +3,7 @@
 //!
 //! While nobody waits for a backend and it has not failed, a login only counts itself there, without a lock.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,6 +13,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::Waker;
 use super::absence::Absence;
+use super::greetings::{Greetings, Ungreeted};
 use super::outage::Outage;
 use crate::shared_map::SharedMap;
 use homing_wire::identity::{BackendId, BackendService};
@@ -103,6 +104,7 @@ struct Port {
     /// [`Queue::running`], and [`QUEUED`] while the queue is locked or has a say.
     running: AtomicUsize,
     queue: Mutex<Queue>,
+    greetings: Greetings,
 }
 
 impl Port {
@@ -159,6 +161,8 @@ pub struct BackendTurns {
     /// The limit on logins under way at one port. 0: there is none.
     limit: AtomicUsize,
     ports: SharedMap<BackendService, Port>,
+    /// Ports at which a greeting is late. A health check can show whether they greet a new connection.
+    late: Mutex<BTreeSet<BackendService>>,
 }
 
 impl BackendTurns {
@@ -200,6 +204,26 @@ impl BackendTurns {
         }
     }
 
+    /// A health check has had a greeting, on a connection that it has `begun` then.
+    pub fn note_greeting(&self, backend: BackendService, begun: Mono) {
+        if let Some(port) = self.ports.get(backend) {
+            port.greetings.note(begun);
+        }
+    }
+
+    /// A login's greeting is [late](Ungreeted::Late).
+    pub(crate) fn note_late(&self, backend: BackendService) {
+        let mut late = self.late.lock();
+        if late.len() < MAX_PORTS {
+            late.insert(backend);
+        }
+    }
+
+    /// The ports at which a greeting has been late since the last call.
+    pub fn take_late(&self) -> BTreeSet<BackendService> {
+        std::mem::take(&mut self.late.lock())
+    }
+
     fn port(&self, backend: BackendService, now: Mono) -> Arc<Port> {
         self.ports.get(backend).unwrap_or_else(|| {
             if self.ports.entries().len() >= MAX_PORTS {
@@ -236,6 +260,8 @@ pub(crate) struct BackendTurn {
     port: Arc<Port>,
     /// The login's rank in the queue. `None`: it is known to have its turn.
     rank: Option<Rank>,
+    /// When the login's connection was established.
+    connected: Mono,
     contact: Option<Contact>,
     absence: Option<Absence>,
 }
@@ -264,6 +290,7 @@ impl BackendTurn {
             turns: Arc::clone(turns),
             port,
             rank,
+            connected: Mono(0),
             contact: None,
             absence,
         }
@@ -294,6 +321,19 @@ impl BackendTurn {
     /// Notes the result of the contact with the backend. The queue learns it when the turn ends.
     pub fn note(&mut self, contact: Contact) {
         self.contact = Some(contact);
+        if matches!(contact, Contact::Greeted) {
+            self.port.greetings.note(self.connected);
+        }
+    }
+
+    /// The backend's kernel has accepted the login's connection.
+    pub fn note_connected(&mut self, now: Mono) {
+        self.connected = now;
+    }
+
+    /// What has become of that connection, while it has no greeting.
+    pub fn ungreeted(&self, now: Mono) -> Ungreeted {
+        self.port.greetings.judge(self.connected, now)
     }
 }
 

@@ -20,6 +20,7 @@ use crate::backend::link::Caller;
 use crate::backend::secured::ServerRole;
 use crate::backend::unreachable::is_silence;
 use crate::limits::backend_turns::Contact;
+use crate::limits::greetings::Ungreeted;
 use crate::sockets::buffers::{Side, Width};
 use crate::thread::context::SessionContext;
 use crate::token::Token;
@@ -34,6 +35,7 @@ fn shows_absence(error: &io::Error) -> bool {
 impl Login {
     /// The backend has accepted the connection.
     pub fn backend_connected(&mut self, context: &mut SessionContext<'_>) -> ControlFlow<LoginEnd> {
+        self.queue.note_connected(context.now);
         match self
             .backend
             .as_mut()
@@ -164,6 +166,20 @@ impl Login {
                     .fail(FENCED, BackendFailureKind::Placement, context.time())
             }
             Err(DialError::Io(error)) => self.backend_ended(Some(&error), context),
+        }
+    }
+
+    /// Connects again if the backend's kernel has forgotten the connection. Where Homing speaks first, TCP does that.
+    pub(super) fn look_for_greeting(&mut self, context: &SessionContext<'_>) {
+        if !self.session.awaits_greeting() || self.session.is_connecting() {
+            return;
+        }
+        match (self.queue.ungreeted(context.now), self.session.backend()) {
+            (Some(Ungreeted::Forgotten), _) => self.session.connect_again(),
+            (Some(Ungreeted::Late), Some(backend)) => {
+                context.link.proxy.backend_turns.note_late(backend);
+            }
+            _ => {}
         }
     }
 

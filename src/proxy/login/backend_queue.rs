@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
+use homing_core::Mono;
 use homing_mail::session::{Destination, Session};
 
 use crate::limits::absence::Absence;
 use crate::limits::backend_turns::{BackendTurn, Contact, TurnState};
+use crate::limits::greetings::Ungreeted;
 use crate::messages::ThreadCommand;
 use crate::thread::context::SessionContext;
 use crate::token::Token;
@@ -82,6 +84,18 @@ impl BackendQueue {
         if let Some(turn) = &mut self.turn {
             turn.note(contact);
         }
+    }
+
+    /// The backend's kernel has accepted the login's connection.
+    pub fn note_connected(&mut self, now: Mono) {
+        if let Some(turn) = &mut self.turn {
+            turn.note_connected(now);
+        }
+    }
+
+    /// What has become of that connection, while it has no greeting.
+    pub fn ungreeted(&self, now: Mono) -> Option<Ungreeted> {
+        Some(self.turn.as_ref()?.ungreeted(now))
     }
 
     /// The login has left its backend, or that backend's queue.

@@ -108,6 +108,7 @@ impl Login {
         self.session.tick(now);
         if self.backend.is_some() {
             self.password.give_way_if_ungreeted(&self.session, now);
+            self.look_for_greeting(context);
         }
         if self.session.is_challenged() && self.password.is_in_the_way(now) {
             self.session.dismiss(now);

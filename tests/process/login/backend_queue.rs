@@ -8,7 +8,7 @@ use nix::sys::signal::Signal;
 
 use crate::process::limits::login_storms::address;
 use crate::process::limits::silent_clients::connect_from;
-use crate::process::rig::stage::{Stage, give, list, lone, metric};
+use crate::process::rig::stage::{BACKEND_PORT, Stage, give, list, lone, metric};
 use homing_kit::imap_backend::OFFER;
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::wait_until;
@@ -132,4 +132,41 @@ fn the_wait_for_a_backend_is_in_a_histogram_and_the_delay_for_a_wrong_password_i
     assert!(guesser.line().starts_with("a NO"));
     assert_eq!(queue("count"), 5.0);
     assert!(queue("sum") - waited < 1.0, "{}", queue("sum"));
+}
+
+/// One backend, whose health check pauses for longer than a login may take.
+fn rarely_checked() -> Stage {
+    let check = format!(
+        "[[health_check]]\nprotocol = 'imap'\nport = {BACKEND_PORT}\ninterval = '1 hour'\n"
+    );
+    Stage::with_offers(&[OFFER], |site| lone(site).append(&check))
+}
+
+#[test]
+fn a_connection_that_the_listen_queue_has_dropped_is_made_again() {
+    let stage = rarely_checked();
+    stage.backends[0].forget_connections(3);
+    // No later login shows the loss, so a health check must.
+    let logins = ["ann", "ben", "cleo"].map(|name| begin(&stage, name));
+    logins.into_iter().for_each(|login| expect_at(login, 0));
+    let log = stage.homing.log();
+    assert!(log.contains("listen queue has overflowed"), "{log}");
+    assert!(!log.contains("mail_backend_wait"), "{log}");
+}
+
+#[test]
+fn a_backend_that_greets_nobody_gets_no_second_connection_of_a_login() {
+    const LOGINS: usize = 5;
+    let stage = rarely_checked();
+    let backend = &stage.backends[0];
+    let held = backend.hold_greetings();
+    let before = backend.connections();
+    let logins = Vec::from_iter((0..LOGINS).map(|number| begin(&stage, &format!("user{number}"))));
+    wait_until("a health check has come too", || {
+        backend.connections() > before + LOGINS
+    });
+    std::thread::sleep(Duration::from_secs(2));
+    assert_eq!(backend.connections(), before + LOGINS + 1);
+    drop(held);
+    logins.into_iter().for_each(|login| expect_at(login, 0));
 }

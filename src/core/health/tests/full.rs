@@ -401,3 +401,29 @@ fn one_passed_probe_of_a_full_backend_is_followed_by_no_failover() {
         assert_eq!((world.request_count(), world.down(0)), (1, vec![]));
     }
 }
+
+#[test]
+fn a_late_greeting_hastens_only_a_check_that_passes() {
+    let mut policy = policy();
+    policy.checks[0].rhythm.interval = 60 * Mono::SECOND;
+    for (is_frozen, probes) in [(false, 5), (true, 1)] {
+        let mut world = World::new(1, 2, &policy);
+        world.run(70);
+        if is_frozen {
+            world.freeze(2);
+        }
+        let mut begun = BTreeSet::new();
+        let last_probe = |world: &World| {
+            let mut watches = world.nodes[0].health.watches_of(ip(2));
+            watches.next().unwrap().1.probed
+        };
+        let before = last_probe(&world);
+        for _ in 0..10 * Mono::SECOND / TICK {
+            world.nodes[0].health.hasten(ip(2), 143, world.now);
+            world.run_ticks(1);
+            begun.insert(last_probe(&world));
+        }
+        begun.remove(&before);
+        assert_eq!(begun.len(), probes);
+    }
+}
