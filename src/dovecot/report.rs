@@ -116,7 +116,7 @@ impl Context {
 
     /// Adds a failure to the list of the last ones, and to the verdict if the tier is at fault.
     fn record_failure(&mut self, failure: Failure) {
-        if let Some(fault) = failure.reason.fault() {
+        if let Some(fault) = self.user_table.outcomes.fault_of(failure.reason) {
             let user = self
                 .snapshot
                 .username_hash

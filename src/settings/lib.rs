@@ -140,6 +140,8 @@ pub struct HealthCheck {
     pub protocol: Protocol,
     /// The port that is probed.
     pub port: u16,
+    /// The check's table, or that of its tag, names the port.
+    pub has_port: bool,
     /// How the check uses TLS.
     pub tls: CheckTls,
     /// The certificate must be right.

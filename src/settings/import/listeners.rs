@@ -40,6 +40,10 @@ pub(super) fn are_asked_for(root: &Section) -> bool {
 const SORTED: &str = "listeners of type ring: other directors know this one by the first, and doveconf has sorted them \
                       by name. Put that one first which is first in Dovecot's files, or import dovecot.conf itself";
 
+/// For a second import, after the changes of the first.
+const ALREADY_OFF: &str = "Dovecot's director is switched off, so its listeners are not in this file. Keep those that \
+                           Homing's present file has";
+
 /// All listeners that exist in Dovecot. FIFOs come first, so that the one login processes write to
 /// gets the plain name.
 pub(super) fn import(import: &mut Import<'_>) -> Vec<Found> {
@@ -81,7 +85,12 @@ pub(super) fn import(import: &mut Import<'_>) -> Vec<Found> {
         import.note(NoteKind::Notice, SORTED);
     }
     if service.get("process_min_avail").is_some_and(|n| n != "0") {
-        off.block.push_str("\n  process_min_avail = 0");
+        off.keep_no_process();
+    }
+    if off.is_empty() {
+        import.is_director_off = true;
+        import.note(NoteKind::Notice, ALREADY_OFF);
+        return found;
     }
     off.note(
         import,
@@ -393,6 +402,11 @@ impl DisabledService {
              configuration. The same in another place is a second listener",
             set.at
         ));
+    }
+
+    /// Dovecot 2.3 crashes in a process that it starts for a service without listeners.
+    pub(super) fn keep_no_process(&mut self) {
+        self.block.push_str("\n  process_min_avail = 0");
     }
 
     pub(super) fn is_empty(&self) -> bool {

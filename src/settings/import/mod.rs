@@ -286,6 +286,8 @@ struct Import<'c> {
     base_dir: String,
     /// As in [`Conf`].
     is_sorted: bool,
+    /// Homing has replaced Dovecot's director already, and has its listeners in another file.
+    is_director_off: bool,
     /// Key and TOML value, in the table's order.
     settings: Vec<(&'static str, String)>,
     notes: Vec<Note>,
@@ -372,6 +374,7 @@ fn translate<'c>(
         root,
         base_dir,
         is_sorted: conf.is_sorted,
+        is_director_off: false,
         settings: Vec::new(),
         notes: Vec::new(),
     };
@@ -430,7 +433,7 @@ fn import(name: &str, conf: &Conf, way: Way, source: Source<'_>) -> Result<Impor
     let state = write::string("/var/lib/homing/state");
     import.settings.push(("state_path", state));
     let toml = write::settings_file(&import, &listeners);
-    for problem in faults(&toml, way) {
+    for problem in faults(&toml, way == Way::DovecotService || import.is_director_off) {
         import.note(NoteKind::Notice, format!("correct this by hand: {problem}"));
     }
     let toml = write::settings_file(&import, &listeners);
@@ -441,10 +444,10 @@ fn import(name: &str, conf: &Conf, way: Way, source: Source<'_>) -> Result<Impor
 }
 
 /// What the loader says about the result, as far as it can be known without the network.
-fn faults(toml: &str, way: Way) -> Vec<String> {
-    let sockets = match way {
-        Way::Alone | Way::Proxy => Sockets::FromSettings,
-        Way::DovecotService => Sockets::Unseen,
+fn faults(toml: &str, has_listeners_elsewhere: bool) -> Vec<String> {
+    let sockets = match has_listeners_elsewhere {
+        true => Sockets::Unseen,
+        false => Sockets::FromSettings,
     };
     let loaded = super::parse(Path::new("imported"), toml, &Anything, &sockets);
     let unknown_here = "director_servers doesn't list ourself";

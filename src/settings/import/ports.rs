@@ -26,8 +26,16 @@ pub(super) fn import(import: &mut Import<'_>) -> Vec<Found> {
             found.extend(of_protocol(import, protocol.service(), protocol));
         }
     }
+    if !found.is_empty() {
+        import.note(NoteKind::Notice, BACKEND_TLS);
+    }
     found
 }
+
+const BACKEND_TLS: &str = "Homing uses STARTTLS with each backend that offers it, and Dovecot's proxy only if the passdb \
+                           says so. With TLS a backend's default limits allow 100 sessions. First set service_count = 0 \
+                           for the login services of the backends (2.4: restart_request_count = unlimited): see \
+                           docs/guides/backends.md";
 
 /// Whether a service runs such processes.
 pub(super) fn runs(service: &Section, process: &str) -> bool {
@@ -58,6 +66,7 @@ fn of_protocol(import: &mut Import<'_>, theirs: &str, protocol: Protocol) -> Vec
                 "Homing listens for {} from now on, so Dovecot must give up these ports",
                 protocol.name()
             );
+            off.keep_no_process();
             off.note(import, &service.name, &why);
         }
     }

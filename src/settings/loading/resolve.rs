@@ -1,7 +1,7 @@
 //! Second step of loading: the single values to [`Config`], and everything that only shows when
 //! several settings are looked at together.
 
-use std::net::{Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 
 use super::document::Document;
@@ -129,6 +129,7 @@ pub(crate) fn resolve(
     families::check(&s, at, network, problems);
     warn_of_unnamed_balancers(&s, problems);
     warn_of_lonely_checks(&s, sockets, problems);
+    warn_of_checked_proxies(&s, network, problems);
     fencing::check(&s, document.place(key::director_fencing), problems);
     for (host, error) in network.substituted() {
         let what = format!("'{host}' is not found, so its last addresses apply: {error}");
@@ -142,6 +143,29 @@ fn is_possible(listener: &Listener, network: &dyn Network) -> bool {
     let is_everywhere = |address: SocketAddr| address.ip() == Ipv6Addr::UNSPECIFIED;
     let needs_ipv6 = listener.kind.is_proxied() && listener.place.tcp().is_some_and(is_everywhere);
     !needs_ipv6 || network.is_local(Ipv6Addr::LOCALHOST.into())
+}
+
+/// A host that is a backend and a director has Dovecot's proxy at the usual port, which greets whatever its backend does.
+fn warn_of_checked_proxies(s: &Config, network: &dyn Network, problems: &mut Problems<'_>) {
+    let has_logins = s.holds(ListenerKind::Login) || s.under_master.is_some();
+    let check = s.health_checks.iter().find(|check| !check.has_port);
+    let Some(check) = check.filter(|_| has_logins) else {
+        return;
+    };
+    let is_proxy = |ip: &IpAddr| match s.director_servers.as_slice() {
+        [] => network.is_local(*ip),
+        proxies => proxies.iter().any(|proxy| proxy.ip() == *ip),
+    };
+    let backends = s.director_mail_servers.iter();
+    let backends = backends.filter(|backend| !backend.id.is_named());
+    if let Some(ip) = backends.map(|it| it.id.default_locator()).find(is_proxy) {
+        let what = format!(
+            "Backend {ip} is a proxy too, so check {} may test Dovecot's proxy there. Give it the backend's port, as \
+             in the passdb",
+            check.name
+        );
+        problems.warning(None, "health_check.port", what);
+    }
 }
 
 /// Checks, also the usual ones for mail clients, whose results the other proxies never learn about.

@@ -189,6 +189,7 @@ pub(super) fn new(protocol: Protocol, port: u16) -> HealthCheck {
         name: format!("{}-{port}", protocol.name()),
         protocol,
         port,
+        has_port: true,
         tls: CheckTls::No,
         tls_verify: true,
         tls_ignores_dates: false,
@@ -371,7 +372,8 @@ fn complete(
     if !is_set("protocol") {
         return Err(("protocol", "It is missing", HEALTH_KEYS[1].accepts));
     }
-    if !is_set("port") {
+    check.has_port = is_set("port");
+    if !check.has_port {
         let usual = check.protocol.usual_port(check.tls == CheckTls::Yes);
         check.port = usual.ok_or(("port", "A check of type tcp needs a port", "1 to 65535"))?;
     }

@@ -431,3 +431,32 @@ fn checks_without_settings_follow_logins() {
         with("imap_backend_port = 1143\n[[health_check]]\nprotocol = 'imap'\nport = 1144");
     assert_eq!(written.in_place_of(&old).health_checks[0].port, 1144);
 }
+
+#[test]
+fn a_check_without_a_port_gets_a_warning_where_a_backend_is_a_proxy_too() {
+    let login = "[[listener]]\ntype = 'login'\npath = '/run/homing/login'\n";
+    let ring = format!("proxies = '10.1.0.2 10.1.0.3'\n{login}[[listener]]\ntype = 'ring'\n");
+    for (backends, listeners, port, warns) in [
+        ("10.1.0.3 10.2.0.11", &*ring, "", true),
+        ("10.1.0.2", login, "", true),
+        ("10.1.0.3", &ring, "port = 143", false),
+        ("10.2.0.11", &ring, "", false),
+        (
+            "10.1.0.2",
+            "[[listener]]\ntype = 'pop3'\naddress = '*:1110'\n",
+            "",
+            false,
+        ),
+    ] {
+        let text = format!(
+            "backends = '{backends}'\n{listeners}[[health_check]]\nprotocol = 'imap'\n{port}\n"
+        );
+        let loaded = parse("t.toml".as_ref(), &text, &Lab, &Sockets::FromSettings).unwrap();
+        let mut warnings = loaded.warnings.iter();
+        assert_eq!(
+            warnings.any(|it| it.key == "health_check.port"),
+            warns,
+            "{text}"
+        );
+    }
+}

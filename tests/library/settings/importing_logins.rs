@@ -374,3 +374,21 @@ fn a_greeting_is_imported_if_it_is_plain_text() {
         assert_eq!(greeting(&imported).as_str(), "Homing ready.");
     }
 }
+
+#[test]
+fn a_second_import_repeats_no_order_of_the_first() {
+    let director = "protocols = imap\ndirector_servers = 10.1.0.2\ndirector_mail_servers = 10.2.0.11\n\
+                    service director {\n inet_listener ring {\n  port = 9090\n }\n}\n";
+    let first = import_text(director).unwrap();
+    let order = first
+        .notes
+        .iter()
+        .find(|note| note.text.contains("switch the old director off"));
+    let (_, block) = order.unwrap().text.split_once('\n').unwrap();
+    let second = import_text(&format!("{director}{block}\n")).unwrap();
+    for done in ["switch the old director off", "correct this by hand"] {
+        assert!(!second.toml.contains(done), "{}", second.toml);
+    }
+    has(&second, NoteKind::Change, "process_min_avail = 0");
+    has(&second, NoteKind::Notice, "service_count = 0");
+}
