@@ -1,7 +1,7 @@
 """Takes all imap processes of the Dovecot on loopback, and each one that becomes free, until standard input ends.
 
-Prints the number of its sessions when Dovecot first has no room. It bypasses the proxies and TLS, since sessions with
-TLS would reach the default limit of the login processes first.
+Prints the number of its sessions when Dovecot first has no room. It bypasses the proxies, which would count its
+failed logins.
 """
 
 import imaplib

@@ -8,12 +8,14 @@ import ssl
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import crowd
+from clients import Connection
 from hosts import MAIL_MOUNT, NAMESPACES, PATH, PATIENCE, Backend, expect, wait_for
 from judge import Event, Page, Whose
 from phones import Phone
@@ -88,6 +90,28 @@ def process_limit(site: Site, backend: Backend) -> None:
         sessions = int(filler.stdout.readline() or 0)
         expect(sessions > 1000, f"the backend is full after only {sessions} sessions")
         outlast_check(site, backend, "storage")
+
+
+@event(backend=1, page=Page.MAY)
+def mass_return(site: Site, backend: Backend) -> None:
+    """450 clients of one backend return at once, as after a fault of their network. Slow logins may page."""
+    names = crowd.NAMES[-45:]
+    site.move({*names}, backend)
+    clients = [(name, f"198.51.100.{100 + number}") for number, name in enumerate(names)] * crowd.SESSIONS_OF_A_USER
+    start = threading.Barrier(len(clients))
+
+    def log_in(name: str, source: str) -> Connection:
+        connection = Connection(source, site.tls)
+        start.wait(PATIENCE)
+        connection.login(name, "secret")
+        return connection
+
+    with ThreadPoolExecutor(len(clients)) as pool:
+        sessions = list(pool.map(log_in, *zip(*clients, strict=True)))
+    rows = backend.run("doveadm who -1").splitlines()
+    expect(sum(row.startswith("crowd") for row in rows) == len(clients), "the clients are not all at one backend")
+    for session in sessions:
+        session.logout()
 
 
 @event(backend=1)

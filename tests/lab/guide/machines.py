@@ -35,6 +35,11 @@ class Backend:
     def start(self) -> None:
         self._host.run(f"systemctl start {self._unit}")
 
+    def restart_with(self, lines: str) -> None:
+        name = f"/etc/dovecot/{self.address}.conf"
+        self._host.write(name, self._host.path(name).read_text() + lines)
+        self._host.run(f"systemctl restart {self._unit}")
+
     def kill(self) -> None:
         self.killed_at = time.monotonic()
         self._host.attempt(f"systemctl kill --signal=KILL {self._unit}")

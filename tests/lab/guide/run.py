@@ -34,6 +34,7 @@ def dovecot_24(tier: Tier) -> None:
 
 def own_imap(tier: Tier) -> None:
     """Beside Dovecot 2.3 and 2.4. The first host keeps its login processes, and all keep Dovecot's LMTP."""
+    steps.prepare_backends(tier)
     for host in tier.proxies[1:]:
         steps.take_ports(tier, host, "imap")
         tier.wait_until_served()
@@ -45,6 +46,7 @@ def own_listeners(tier: Tier) -> None:
         steps.take_ports(tier, host, "lmtp")
         tier.wait_until_served()
         steps.end_login_processes(tier, host)
+    tier.hold_many_sessions()
 
 
 def first_back(tier: Tier) -> None:

@@ -13,7 +13,6 @@ from tier import Tier
 
 KEEP_A_COPY = block("docs/migrate/dovecot-director.md", "bash", "cp -a")
 IMPORT = block("docs/migrate/dovecot-director.md", "", "config import")
-FEW_PROCESSES = block("docs/migrate/dovecot-director.md", "dovecot-2.3", "service_count")
 START_HOMING = block("docs/migrate/dovecot-director.md", "", "enable --now homing")
 STOP_POOLMON = block("docs/migrate/dovecot-director.md", "bash", "disable --now poolmon")
 HEALTH = block("docs/migrate/dovecot-director.md", "toml", "health_check")
@@ -24,6 +23,7 @@ ONLY_REPORT = block("docs/migrate/dovecot-director.md", "toml", "health_act")
 START_POOLMON = block("docs/migrate/dovecot-director.md", "bash", "enable --now poolmon")
 STOP_HOMING = block("docs/migrate/dovecot-director.md", "", "disable --now homing")
 RESTORE = block("docs/migrate/dovecot-director.md", "bash", "mv /etc")
+LOGIN_PROCESSES = block("docs/guides/backends.md", "dovecot-2.3", "service_count")
 IMPORT_PROXY = block("docs/migrate/dovecot-proxy.md", "", "config import")
 RESTART_BOTH = block("docs/migrate/dovecot-proxy.md", "", "restart homing")
 ONLY_AUTH = block("docs/migrate/dovecot-proxy.md", "dovecot-2.3", "protocols =")
@@ -70,7 +70,7 @@ def replace_director(tier: Tier, host: Proxy) -> None:
     host.install(tier.package)
     host.run(KEEP_A_COPY)
     change_dovecot(host, run_import(host, IMPORT))
-    host.append(DOVECOT, FEW_PROCESSES)
+    host.append(DOVECOT, LOGIN_PROCESSES)
     host.take_out()
     host.run(START_HOMING)
     host.has_homing = True
@@ -102,6 +102,11 @@ def upgrade_dovecot(tier: Tier, host: Proxy) -> None:
     host.append(DOVECOT, INCLUDE + LMTP_FORMAT)
     host.run(START_WITH_24)
     put_back(tier, host)
+
+
+def prepare_backends(tier: Tier) -> None:
+    for backend in tier.backends:
+        tier.reconfigure(backend, LOGIN_PROCESSES)
 
 
 def take_ports(tier: Tier, host: Proxy, protocol: str) -> None:

@@ -3,9 +3,11 @@
 import itertools
 import ssl
 import subprocess
+import sys
 import time
 from pathlib import Path
 
+from days import many
 from days.hosts import Host, expect, wait_for
 
 import poolmon
@@ -33,10 +35,10 @@ class Tier:
         self._has_outage = False
 
     def open(self) -> None:
-        self._start_backends()
         make = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=mail.example.org"
         files = ["-keyout", self.storage.path("/tmp/mail.key"), "-out", self.storage.path("/tmp/mail.pem")]
         subprocess.run([*make.split(), *files], check=True, capture_output=True)
+        self._start_backends()
         first = self.proxies[0]
         first.write("/etc/systemd/system/poolmon.service", POOLMON_UNIT)
         for proxy in self.proxies:
@@ -85,6 +87,26 @@ class Tier:
         """Waits until each client of each user has worked through each host."""
         moment = time.monotonic()
         wait_for("service for every client", lambda: all(user.is_served_since(moment) for user in self.users))
+
+    def reconfigure(self, backend: Backend, lines: str) -> None:
+        """Adds to a backend's configuration, and restarts it. Only its own users may notice that."""
+        self._has_outage = True
+        residents = [user for user in self.users if user.backend == backend.address]
+        for user in residents:
+            user.may_fail = True
+        backend.restart_with(lines)
+        self.wait_until_served()
+        for user in residents:
+            user.may_fail = False
+        wait_for("a verdict that pages nobody", lambda: all(said.returncode in QUIET for said in self.verdicts()))
+        self._has_outage = False
+
+    def hold_many_sessions(self) -> None:
+        """The tag `staff` has one backend."""
+        names = [f"staff-{number}" for number in range(30)]
+        command = [sys.executable, "-B", many.__file__, self.proxies[0].address, *names]
+        held = subprocess.run(command, capture_output=True, text=True, check=False)
+        expect(held.returncode == 0, f"{OF_STAFF} does not hold 300 sessions: {held.stderr[-300:]}")
 
     def lose_a_backend(self) -> None:
         """Kills a backend that has users. They must go on elsewhere, and it must come back without an operator."""

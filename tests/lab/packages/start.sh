@@ -231,7 +231,7 @@ shipped_file_starts() {
 
 one_proxy_page() {
     open_page one-proxy.md
-    take backends login_trusted_networks "restart dovecot" "homing check" curl
+    take backends login_trusted_networks service_count restart_request_count "restart dovecot" "homing check" curl
     must grep -q INBOX "$work/said"
     wait_for "login at one backend" has_one_backend
     home=$(backends_with_logins)
@@ -335,6 +335,23 @@ build_production() {
     take lmtp_tls sendmail scrape_configs "restart prometheus"
 }
 
+# holds_many_sessions BACKEND OTHER: new users go to the first address alone.
+holds_many_sessions() {
+    names=$(seq -f "at-$1-%g@example.org" 30)
+    for machine in $backend1 $backend2; do
+        for name in $names; do
+            echo "$name:{PLAIN}secret:8:8::/srv/mail/$name"
+        done >> "/proc/$machine/root/etc/dovecot/users"
+    done
+    must on "$proxy1" in_it homing backend weight "$2" 0 > "$work/said"
+    # Dovecot looks at its file once a second.
+    sleep 1
+    # shellcheck disable=SC2086 # a list of words
+    nsenter -t "$client" -n python3 -B "$here/../days/many.py" 10.4.0.2 $names > "$work/said" 2>&1 ||
+        on "$proxy1" fail "$1 does not hold 300 sessions: $(tail -n 3 "$work/said")"
+    must on "$proxy1" in_it homing backend weight "$2" 100 > "$work/said"
+}
+
 production_page() {
     build_production
     wait_for "a login through HAProxy" reads_mail mail.example.org
@@ -358,6 +375,8 @@ production_page() {
     must_not connects "$client" 10.1.0.2:993
     wait_for "metrics of three proxies" scrapes_three_proxies
     wait_for "the storage check" passes_storage_check "$proxy1" "$proxy2" "$proxy3"
+    holds_many_sessions 10.2.0.11 10.2.0.12
+    holds_many_sessions 10.2.0.12 10.2.0.11
 }
 
 # In a process of its own.
