@@ -12,7 +12,7 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 use homing_os::driver::{try_io_uring, use_io_uring};
 use homing_os::io::PATH_LIMIT;
-use homing_proxy::session_limit::{DESCRIPTOR_RESERVE, DESCRIPTORS_PER_CONNECTION, ProcessLimits};
+use homing_proxy::session_limit::{DESCRIPTORS_PER_CONNECTION, LEAST_RESERVE, ProcessLimits};
 use homing_settings::mail::{asks_dovecot, serves_mail, serves_only_mail};
 use homing_settings::{Config, IoDriver};
 
@@ -121,10 +121,16 @@ pub fn check(settings: &Config) -> Result<Vec<String>, Refused> {
     // How much there is counts where io_uring is asked for.
     let _ = raise(Resource::RLIMIT_MEMLOCK);
     let needs_all = !serves_only_mail(settings);
-    descriptors(if needs_all { settings.client_limit } else { 0 })?;
+    let client_limit = if needs_all { settings.client_limit } else { 0 };
+    let reserve = ProcessLimits::own().descriptor_reserve(settings);
+    let too_few = match descriptors(client_limit, reserve) {
+        Err(failure) if descriptors(client_limit, LEAST_RESERVE).is_err() => return Err(failure),
+        // These lack only when nearly all connections are in use.
+        result => result.err().map(|failure| failure.sentence),
+    };
     cores(settings)?;
-    let needed = auth_sockets(settings);
-    Ok(needed.filter_map(|(_, path)| auth_socket(path)).collect())
+    let absent = auth_sockets(settings).filter_map(|(_, path)| auth_socket(path));
+    Ok(too_few.into_iter().chain(absent).collect())
 }
 
 /// Whether a memory cap has room for the mail threads of all serving cores.
@@ -206,11 +212,11 @@ fn topology(online: &Path) -> Result<(), IoUringError> {
 
 /// How many of `client_limit` connections there are descriptors for, with a warning if that is not all. For a service of
 /// Dovecot's master: Dovecot's own director serves with what there is.
-pub fn fitting(client_limit: u32) -> (u32, Option<String>) {
-    let Err(failure) = descriptors(client_limit) else {
+pub fn fitting(client_limit: u32, reserve: u64) -> (u32, Option<String>) {
+    let Err(failure) = descriptors(client_limit, reserve) else {
         return (client_limit, None);
     };
-    match raise(Resource::RLIMIT_NOFILE).map(fits) {
+    match raise(Resource::RLIMIT_NOFILE).map(|limit| fits(limit, reserve)) {
         Ok(fits) if fits > 0 => {
             let warning = format!("only {fits} connections are served: {}", failure.sentence);
             (fits, Some(warning))
@@ -221,20 +227,20 @@ pub fn fitting(client_limit: u32) -> (u32, Option<String>) {
 }
 
 /// Connections for which this many descriptors are enough.
-fn fits(descriptors: u64) -> u32 {
-    let fits = descriptors.saturating_sub(DESCRIPTOR_RESERVE) / DESCRIPTORS_PER_CONNECTION;
+fn fits(descriptors: u64, reserve: u64) -> u32 {
+    let fits = descriptors.saturating_sub(reserve) / DESCRIPTORS_PER_CONNECTION;
     u32::try_from(fits).unwrap_or(u32::MAX)
 }
 
-/// Raises the soft limit of descriptors to the hard one; `client_limit` connections must fit.
+/// Raises the soft limit of descriptors to the hard one; `client_limit` connections must fit beside the `reserve`.
 ///
 /// # Errors
 /// Says how to raise it.
-pub fn descriptors(client_limit: u32) -> Result<(), Refused> {
+pub fn descriptors(client_limit: u32, reserve: u64) -> Result<(), Refused> {
     let limit = raise(Resource::RLIMIT_NOFILE)?;
-    let needed = DESCRIPTORS_PER_CONNECTION * u64::from(client_limit) + DESCRIPTOR_RESERVE;
+    let needed = DESCRIPTORS_PER_CONNECTION * u64::from(client_limit) + reserve;
     if limit < needed {
-        let fewer = match fits(limit) {
+        let fewer = match fits(limit, reserve) {
             0 => String::new(),
             fits => format!(", or client_limit = {fits}"),
         };
@@ -253,7 +259,7 @@ pub fn descriptors(client_limit: u32) -> Result<(), Refused> {
 /// Says how to raise it.
 pub fn reachable(client_limit: u32) -> Result<(), Refused> {
     let most = fs::read_to_string("/proc/sys/fs/nr_open").unwrap_or_default();
-    let needed = DESCRIPTORS_PER_CONNECTION * u64::from(client_limit) + DESCRIPTOR_RESERVE;
+    let needed = DESCRIPTORS_PER_CONNECTION * u64::from(client_limit) + LEAST_RESERVE;
     match most.trim().parse::<u64>() {
         Ok(most) if most < needed => Err(Refused::environment(format!(
             "client_limit = {client_limit} needs {needed} descriptors and the kernel lets no process have more \
@@ -372,7 +378,7 @@ mod tests {
 
     #[test]
     fn this_machine_has_descriptors() {
-        descriptors(16).unwrap();
+        descriptors(16, LEAST_RESERVE).unwrap();
     }
 
     #[test]
@@ -388,6 +394,8 @@ mod tests {
 
     #[test]
     fn too_many_clients_are_refused_with_the_number_that_fits() {
+        let descriptors = |clients| descriptors(clients, LEAST_RESERVE);
+        let fitting = |clients| fitting(clients, LEAST_RESERVE);
         let failure = descriptors(u32::MAX).unwrap_err();
         assert!(
             failure.sentence.contains("LimitNOFILE=8589935102"),

@@ -50,7 +50,7 @@ pub mod wiping_allocator;
 
 use std::io::Error;
 use std::net::{IpAddr, SocketAddr};
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 
 use nix::sys::socket::setsockopt;
 use nix::sys::socket::sockopt::IpBindAddressNoPort;
@@ -73,6 +73,7 @@ pub fn refusal(what: &str, error: &Error) -> String {
 pub fn socket(source: Option<IpAddr>, to: SocketAddr) -> Result<OwnedFd, Error> {
     let socket = Socket::new(Domain::for_address(to), Type::STREAM.nonblocking(), None)?;
     socket.set_tcp_nodelay(true)?;
+    tcp::use_all_source_ports(socket.as_fd());
     if let Some(source) = source {
         // The kernel chooses the port when it knows the other side: each has all ports for itself.
         setsockopt(&socket, IpBindAddressNoPort, &true)?;

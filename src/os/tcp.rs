@@ -11,6 +11,8 @@ use socket2::SockRef;
 
 /// Lets the kernel size a socket's buffers again after `SO_RCVBUF`. From Linux 5.14 on.
 const SO_BUF_LOCK: libc::c_int = 72;
+/// Narrows the source ports of one socket: the highest port in the upper 16 bits, and the lowest in the others.
+const IP_LOCAL_PORT_RANGE: libc::c_int = 51;
 
 /// Unsent bytes that the kernel takes for one socket. Bytes in flight do not count, so a long link stays full. This much
 /// feeds 1 Gbit/s for a millisecond, in which the next write comes.
@@ -27,6 +29,13 @@ fn set(fd: BorrowedFd<'_>, level: libc::c_int, name: libc::c_int, value: libc::c
     let size = size_of_val(&value) as libc::socklen_t;
     // SAFETY: the kernel reads one int, which outlives the call.
     unsafe { libc::setsockopt(fd.as_raw_fd(), level, name, (&raw const value).cast(), size) };
+}
+
+/// Lets `connect` take odd and even source ports alike, from Linux 6.8 on. Otherwise it searches all even ones first,
+/// which takes long once they are used up. The host's range of ports still applies, since this one is wider.
+pub(crate) fn use_all_source_ports(fd: BorrowedFd<'_>) {
+    let all = libc::c_int::from(u16::MAX) << 16;
+    set(fd, libc::IPPROTO_IP, IP_LOCAL_PORT_RANGE, all);
 }
 
 /// An option, and how many of its bytes the kernel has written. Fields that the kernel does not know stay zero.

@@ -26,6 +26,7 @@ use crate::upgrade::take::OldProcess;
 use crate::{dovecot_log, systemd};
 use homing_dovecot::sessions;
 use homing_os::privileges;
+use homing_proxy::session_limit::ProcessLimits;
 use homing_settings::network::SystemNetwork;
 use homing_settings::{self as settings, Config, HandedSocket, Loaded, Problem, Sockets};
 
@@ -242,7 +243,8 @@ fn start_service(
     service: DovecotService,
     level: Level,
 ) -> Result<(), Refused> {
-    let (client_limit, few) = preflight::fitting(service.client_limit);
+    let reserve = ProcessLimits::own().descriptor_reserve(&settings);
+    let (client_limit, few) = preflight::fitting(service.client_limit, reserve);
     settings.client_limit = client_limit;
     http::check_handed(&settings, &service.listeners)?;
     let who = match service.restrict.account() {

@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use homing_settings::Config;
 
 use super::{KernelLimits, Limit, WARNING_PERCENT};
-use crate::limits::session_limit::{ProcessLimits, descriptors_for, memory_for};
+use crate::limits::session_limit::{ProcessLimits, memory_for};
 
 /// The range that is proposed. Listeners below it, such as 10143, are safe from outgoing connections.
 const WIDE_RANGE: (u64, u64) = (15_000, 65_535);
+const HALF_OF_THE_PORTS: &str = "Before Linux 6.8 a login takes several times as much CPU time once its backend has \
+     half of the source ports. Stay below half.";
 
 /// A line that an operator must change.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,7 +32,7 @@ pub struct Need {
     pub needed: u64,
     /// The current value of the limit. `None`: this host does not show it.
     pub available: Option<u64>,
-    /// Empty if the limit suffices. Afterwards the clients take so much of it that the status does not warn yet.
+    /// Empty if the limit suffices, and slows nothing. Afterwards the clients take so much of it that the status does not warn yet.
     pub changes: Vec<Change>,
 }
 
@@ -90,7 +92,9 @@ impl Forecast<'_> {
     }
 
     fn descriptors(&self) -> Need {
-        let wanted = descriptors_for(with_reserve(self.clients), self.settings);
+        let wanted = self
+            .process
+            .descriptors_for(with_reserve(self.clients), self.settings);
         let of_kernel = [
             ("fs.nr_open", self.kernel.nr_open),
             ("fs.file-max", self.kernel.file_max),
@@ -106,7 +110,7 @@ impl Forecast<'_> {
             .iter()
             .filter_map(|(_, limit)| *limit)
             .fold(self.process.descriptors, u64::min);
-        let needed = descriptors_for(self.clients, self.settings);
+        let needed = self.process.descriptors_for(self.clients, self.settings);
         Need::new(Limit::Descriptors, needed, Some(available), changes)
     }
 
@@ -160,18 +164,21 @@ impl Forecast<'_> {
                 format!("{first} {last}"),
             ));
         }
-        let addresses = with_reserve(needed).div_ceil(widest);
+        let usable_parts = if self.kernel.prefers_even_ports { 2 } else { 1 };
+        let addresses = with_reserve(usable_parts * needed).div_ceil(widest);
         if addresses > sources {
             changes.push(Change::Other(format!(
                 "List {addresses} addresses of this host in login_source_ips, or add backends."
             )));
         }
-        Need::new(
-            Limit::SourcePorts,
-            needed,
-            range.map(|it| it * sources),
-            changes,
-        )
+        let available = range.map(|it| it * sources);
+        let mut need = Need::new(Limit::SourcePorts, needed, available, changes.clone());
+        if available.is_some_and(|it| needed <= it && it < usable_parts * needed) {
+            need.changes = changes;
+            need.changes
+                .insert(0, Change::Other(HALF_OF_THE_PORTS.to_owned()));
+        }
+        need
     }
 
     /// When another backend of its tag has failed. Tags are taken to have clients by their weight.
@@ -245,6 +252,7 @@ mod tests {
     };
     const KERNEL: KernelLimits = KernelLimits {
         source_ports: Some(28_232),
+        prefers_even_ports: false,
         nr_open: Some(1 << 20),
         file_max: Some(i64::MAX as u64),
         conntrack_max: Some(262_144),
@@ -298,6 +306,23 @@ mod tests {
                 "net.ipv4.tcp_mem = 1250500 1667332 2501000",
             ]
         );
+    }
+
+    #[test]
+    fn an_old_kernel_is_advised_to_stay_below_half_of_the_source_ports() {
+        let settings = with_backends(&[("", 100)]);
+        let ports = |clients, prefers_even_ports| {
+            let mut forecast = forecast(clients, &settings);
+            forecast.kernel.prefers_even_ports = prefers_even_ports;
+            forecast.source_ports()
+        };
+        assert_eq!(ports(14_000, true).changes, []);
+        assert_eq!(ports(17_000, false).changes, []);
+        let slow = ports(17_000, true);
+        let wider = sysctl("net.ipv4.ip_local_port_range", "15000 65535");
+        let advice = Change::Other(HALF_OF_THE_PORTS.to_owned());
+        assert_eq!(slow.changes, [advice, wider]);
+        assert!(!slow.is_short());
     }
 
     #[test]

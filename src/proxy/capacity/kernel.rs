@@ -9,6 +9,8 @@ use std::path::Path;
 pub struct KernelLimits {
     /// The size of `net.ipv4.ip_local_port_range`, which also applies to IPv6.
     pub source_ports: Option<u64>,
+    /// `connect` searches all even ports before it takes an odd one, as before Linux 6.8.
+    pub prefers_even_ports: bool,
     /// `fs.nr_open`, above which no process can raise its limit of descriptors.
     pub nr_open: Option<u64>,
     /// `fs.file-max`, for all processes together.
@@ -43,6 +45,8 @@ impl KernelLimits {
             source_ports: first
                 .zip(last)
                 .map(|(first, last)| (last + 1).saturating_sub(first)),
+            prefers_even_ports: version(&text("sys/kernel/osrelease"))
+                .is_some_and(|it| it < (6, 8)),
             nr_open: figure("sys/fs/nr_open", 0),
             file_max: figure("sys/fs/file-max", 0),
             // 0 is no limit.
@@ -52,6 +56,12 @@ impl KernelLimits {
             tcp_pages: tcp_pages(&text("net/sockstat")),
         }
     }
+}
+
+/// The first two numbers of a release such as `6.1.0-37-amd64`.
+fn version(release: &str) -> Option<(u32, u32)> {
+    let mut numbers = release.split(|it: char| !it.is_ascii_digit());
+    Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
 }
 
 fn tcp_pages(sockstat: &str) -> Option<u64> {
@@ -72,6 +82,7 @@ fn the_files_of_proc_are_read_and_missing_ones_are_unknown() {
         ("sys/net/ipv4/tcp_mem", "94500\t126000\t189000\n"),
         ("sys/net/netfilter/nf_conntrack_max", "262144\n"),
         ("sys/net/netfilter/nf_conntrack_count", "17\n"),
+        ("sys/kernel/osrelease", "6.1.0-37-amd64\n"),
         ("sys/fs/nr_open", "1048576\n"),
         ("sys/fs/file-max", "9223372036854775807\n"),
         (
@@ -85,6 +96,7 @@ fn the_files_of_proc_are_read_and_missing_ones_are_unknown() {
     }
     let expected = KernelLimits {
         source_ports: Some(28_232),
+        prefers_even_ports: true,
         nr_open: Some(1_048_576),
         file_max: Some(i64::MAX as u64),
         conntrack_max: Some(262_144),

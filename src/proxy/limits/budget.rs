@@ -9,6 +9,10 @@ pub(crate) const WIDE_COST: usize = 512 * 1024;
 pub(crate) const DEEP_COST: usize = 2 * 1024 * 1024;
 /// What narrow buffers count as.
 pub(crate) const NARROW_COST: usize = 24 * 1024;
+/// Under a cap, wide and deep buffers get one of this many parts of the budget.
+const STRICT_PARTS: usize = 8;
+/// The least budget under a cap that has room for one session with wide buffers.
+pub(crate) const LEAST_STRICT_BUDGET: usize = STRICT_PARTS * WIDE_COST;
 
 /// What a connection counts as.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -92,7 +96,7 @@ impl Budget {
     }
 
     fn wide_share(&self) -> usize {
-        self.limit / if self.is_strict { 8 } else { 2 }
+        self.limit / if self.is_strict { STRICT_PARTS } else { 2 }
     }
 }
 

@@ -3,14 +3,19 @@
 use nix::sys::resource::{Resource, getrlimit};
 use nix::unistd::{SysconfVar, sysconf};
 
+use super::budget::LEAST_STRICT_BUDGET;
 use homing_os::memory::MemoryCaps;
 use homing_os::threads;
 use homing_settings::Config;
 use homing_settings::mail::{serves_mail, serves_only_mail};
 
-/// Descriptors in addition to those of connections: listeners, rings and event descriptors of
-/// executors (about ten for each core), ring and admin connections, files.
-pub const DESCRIPTOR_RESERVE: u64 = 512;
+/// The least number of descriptors in addition to those of connections.
+pub const LEAST_RESERVE: u64 = 512;
+/// The part of the reserve for the ring, health checks, admin connections and files.
+const BASE_DESCRIPTORS: u64 = 400;
+/// The part for each serving core: rings, event descriptors, a pipe and connections to auth. A core also has its own
+/// descriptor for each listener.
+const CORE_DESCRIPTORS: u64 = 16;
 
 /// A connection is a login process's and one to auth.
 pub const DESCRIPTORS_PER_CONNECTION: u64 = 2;
@@ -25,6 +30,8 @@ const BASE_MEMORY: u64 = 16 << 20;
 const BASE_CORES: u64 = 2;
 /// Each further core takes this much: 2 MiB of receive buffers, its queues in the kernel, and its stack.
 const CORE_MEMORY: u64 = 3 << 20;
+/// A thread's budget for buffers that has room for a wide session even when idle sessions have taken half of it.
+const CORE_BUFFERS: u64 = 2 * LEAST_STRICT_BUDGET as u64;
 
 /// How many mail clients there may be at a time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -94,7 +101,7 @@ pub struct TooManyCores {
     cores: usize,
     needed: u64,
     cap: u64,
-    /// The number of cores that leaves half of the cap.
+    /// The number of cores that the cap has room for.
     fitting: usize,
 }
 
@@ -119,10 +126,27 @@ impl ProcessLimits {
         }
     }
 
-    /// The number of cores that leaves half of the cap to clients.
+    /// The number of cores that leaves each mail thread [`CORE_BUFFERS`] of the cap.
     fn fitting_cores(&self) -> usize {
-        let further = (self.memory_cap / 2).saturating_sub(BASE_MEMORY) / CORE_MEMORY;
-        usize::try_from(BASE_CORES + further).unwrap_or(usize::MAX)
+        let usable = (self.memory_cap - self.memory_cap / 16).saturating_sub(BASE_MEMORY);
+        let cores = (usable / (CORE_MEMORY + CORE_BUFFERS)).max(BASE_CORES);
+        usize::try_from(cores).unwrap_or(usize::MAX)
+    }
+
+    /// Descriptors that the process needs in addition to those of connections.
+    pub fn descriptor_reserve(&self, settings: &Config) -> u64 {
+        let (cores, listeners) = (self.cores(settings) as u64, settings.listeners.len() as u64);
+        LEAST_RESERVE.max(BASE_DESCRIPTORS + cores * (CORE_DESCRIPTORS + listeners))
+    }
+
+    /// Descriptors for this many mail clients, beside `client_limit` connections of login processes, if any come. Each
+    /// needs a descriptor and another one to its backend.
+    pub(crate) fn descriptors_for(&self, clients: u64, settings: &Config) -> u64 {
+        let logins = match serves_only_mail(settings) {
+            true => 0,
+            false => u64::from(settings.client_limit),
+        };
+        DESCRIPTORS_PER_CONNECTION * (clients + logins) + self.descriptor_reserve(settings)
     }
 
     /// Bytes of a cap that the serving cores take in addition to the program itself.
@@ -152,22 +176,14 @@ impl ProcessLimits {
 /// How many mail clients fit into the descriptors and the memory of this process.
 pub fn mail_sessions(settings: &Config) -> SessionLimit {
     let own = ProcessLimits::own();
-    let free = own.descriptors.saturating_sub(descriptors_for(0, settings));
+    let free = own
+        .descriptors
+        .saturating_sub(own.descriptors_for(0, settings));
     let cap = match own.memory_cap < own.machine_memory {
         true => own.memory_cap.saturating_sub(own.memory_of_cores(settings)),
         false => own.memory_cap,
     };
     session_limit(free / DESCRIPTORS_PER_CONNECTION, own.machine_memory, cap)
-}
-
-/// Descriptors for this many mail clients, beside `client_limit` connections of login processes, if any come. Each needs
-/// a descriptor and another one to its backend.
-pub(crate) fn descriptors_for(clients: u64, settings: &Config) -> u64 {
-    let logins = match serves_only_mail(settings) {
-        true => 0,
-        false => u64::from(settings.client_limit),
-    };
-    DESCRIPTORS_PER_CONNECTION * (clients + logins) + DESCRIPTOR_RESERVE
 }
 
 /// Bytes of a machine, or of a cap, that admit this many mail clients.
@@ -212,6 +228,7 @@ fn machine_memory() -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::budget::Budget;
 
     #[test]
     fn clients_fit_into_descriptors_and_leave_memory_for_buffers() {
@@ -239,6 +256,33 @@ mod tests {
         }
     }
 
+    fn large_host(memory_cap: u64) -> ProcessLimits {
+        ProcessLimits {
+            descriptors: u64::MAX,
+            machine_memory: 1 << 40,
+            memory_cap,
+            cpus: 128,
+        }
+    }
+
+    #[test]
+    fn the_default_cores_leave_each_thread_room_for_a_wide_session() {
+        for mebibytes in [64, 128, 256, 1024, 2048] {
+            let host = large_host(mebibytes << 20);
+            let cores = host.fitting_cores();
+            let settings = Config {
+                cores: Some(cores),
+                ..Config::default()
+            };
+            let cap = host.memory_cap - host.memory_of_cores(&settings);
+            let limit = session_limit(u64::MAX, host.machine_memory, cap);
+            let mut budget = Budget::new(true);
+            budget.resize(limit.most / cores, limit.buffers(limit.most) / cores);
+            assert!(budget.may_widen(), "{cores} cores in {mebibytes} MiB");
+        }
+        assert_eq!(large_host(256 << 20).fitting_cores(), 20);
+    }
+
     #[test]
     fn many_cores_under_a_small_cap_are_told_the_remedy() {
         let check = |cores, mebibytes: u64| {
@@ -255,7 +299,7 @@ mod tests {
             limits.check_cores(&settings).map_err(|it| it.to_string())
         };
         let remedy = check(Some(16), 57).unwrap_err();
-        let expected = "16 serving cores need 58 MiB of memory, and the cap is 57 MiB: set cores = 6, or raise MemoryMax=";
+        let expected = "16 serving cores need 58 MiB of memory, and the cap is 57 MiB: set cores = 3, or raise MemoryMax=";
         assert!(remedy.starts_with(expected), "{remedy}");
         assert_eq!(check(Some(6), 57), Ok(()));
         assert_eq!(check(Some(16), 58), Ok(()));

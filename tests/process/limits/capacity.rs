@@ -2,12 +2,13 @@
 
 use std::process::Command;
 
-use crate::process::limits::silent_clients::start_small;
+use crate::process::limits::silent_clients::{start_small, start_with_descriptors};
 use crate::process::rig::stage::{Ground, http, lone, order};
 use homing::proxy::session_limit::ProcessLimits;
 use homing_kit::imap_backend::{Backend, OFFER};
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::homing::{PROGRAM, run};
+use homing_kit::standalone::many_descriptors;
 
 fn ground() -> Ground {
     Ground::new(2, |number, address| Backend::start(address, OFFER, number))
@@ -32,6 +33,28 @@ fn the_status_and_a_metric_show_a_limit_that_is_nearly_reached() {
 }
 
 #[test]
+fn a_full_proxy_with_many_cores_rejects_clients_and_answers_commands() {
+    many_descriptors();
+    let ground = ground();
+    let site = lone(ground.site).set("cores", "64");
+    let proxy = start_with_descriptors(site, 1660);
+    let mut sessions = Vec::new();
+    let refusal = (0..600).find_map(|number| {
+        let (mut client, greeting) = Client::connect(ground.imap);
+        if !greeting.starts_with("* OK") {
+            return Some(greeting);
+        }
+        let answer = client.ask(&format!("a LOGIN user{number} secret"));
+        assert!(answer.starts_with("a OK"), "{number}: {answer}");
+        sessions.push(client);
+        None
+    });
+    assert!(refusal.is_some_and(|it| it.starts_with("* BYE")) && !sessions.is_empty());
+    let (_, status) = order(&proxy.site, &["status"]);
+    assert!(status.contains("raise LimitNOFILE="), "{status}");
+}
+
+#[test]
 fn cores_that_exceed_a_memory_cap_fail_the_check_and_the_start() {
     let site = lone(ground().site).set("cores", "64");
     site.write();
@@ -40,7 +63,7 @@ fn cores_that_exceed_a_memory_cap_fail_the_check_and_the_start() {
         command.args(["--data=134217728", PROGRAM]).args(words);
         command.arg("-c").arg(site.path("homing.toml"));
         let (status, out, error) = run(command);
-        let remedy = "64 serving cores need 202 MiB of memory, and the cap is 128 MiB: set cores = 18, or raise MemoryMax=";
+        let remedy = "64 serving cores need 202 MiB of memory, and the cap is 128 MiB: set cores = 9, or raise MemoryMax=";
         assert!(status != 0 && error.contains(remedy), "{out}{error}");
     }
 }
@@ -50,12 +73,7 @@ fn the_default_number_of_cores_fits_a_memory_cap() {
     let site = lone(ground().site).set("cores", "0");
     site.write();
     let settings = homing::settings::load(&site.config()).unwrap().settings;
-    for (memory_cap, cores) in [
-        (16 << 20, 2),
-        (128 << 20, 18),
-        (512 << 20, 48),
-        (u64::MAX, 48),
-    ] {
+    for (memory_cap, cores) in [(16 << 20, 2), (128 << 20, 9), (1 << 30, 48), (u64::MAX, 48)] {
         let limits = ProcessLimits {
             descriptors: u64::MAX,
             machine_memory: 256 << 30,

@@ -64,10 +64,14 @@ pub fn start_small(site: Site, cores: usize) -> Homing {
     let site = lone(site)
         .set("cores", &cores.to_string())
         .set("client_limit", "16");
+    start_with_descriptors(site, 560)
+}
+
+pub fn start_with_descriptors(site: Site, descriptors: usize) -> Homing {
     site.write();
     open_to_all(&site);
     let mut command = Command::new("prlimit");
-    command.arg("--nofile=560").arg(PROGRAM);
+    command.arg(format!("--nofile={descriptors}")).arg(PROGRAM);
     command.args(site.command().get_args());
     Homing::start(site, command)
 }
