@@ -15,8 +15,8 @@ use socket2::{SockAddr, SockRef};
 use super::outbox::Outbox;
 use super::pipe::Pipe;
 use super::{
-    Detached, Dials, Driver, Event, MOST_WAITING, PIECE, REFUSED_PAUSE, Sock, hang_up, refuses,
-    too_late, unread,
+    ACCEPTS_IN_TURN, Detached, Dials, Driver, Event, MOST_WAITING, PIECE, REFUSED_PAUSE, Sock,
+    hang_up, refuses, too_late, unread,
 };
 use crate::clock;
 use crate::io::{Read, accept, try_receive, write};
@@ -41,6 +41,12 @@ const GONE: EpollFlags = EpollFlags::EPOLLHUP.union(EpollFlags::EPOLLERR);
 const BATCH: usize = 256;
 /// Connections accepted from one listener in one turn; other threads take their share.
 const ACCEPTS: usize = 16;
+
+struct Listener {
+    fd: OwnedFd,
+    /// Connections since the last renewal of the watch.
+    accepted: u32,
+}
 
 struct Slot {
     fd: OwnedFd,
@@ -76,7 +82,7 @@ pub struct EpollDriver {
     epoll: Epoll,
     events: Box<[EpollEvent]>,
     slots: Slab<Slot>,
-    listeners: BTreeMap<usize, OwnedFd>,
+    listeners: BTreeMap<usize, Listener>,
     /// Listeners are not watched until then.
     full: Option<Mono>,
     accepts: bool,
@@ -172,10 +178,10 @@ impl EpollDriver {
 
     fn accept_from(&mut self, number: usize) {
         for _ in 0..ACCEPTS {
-            let Some(listener) = self.listeners.get(&number) else {
+            let Some(listener) = self.listeners.get_mut(&number) else {
                 return;
             };
-            match accept(listener.as_fd()) {
+            match accept(listener.fd.as_fd()) {
                 Ok(fd) => self.pending.push_back(Event::Accepted(number, fd)),
                 Err(error) if refuses(&error) => {
                     self.pending.push_back(Event::Refused(error));
@@ -185,13 +191,18 @@ impl EpollDriver {
                 // Nobody more, or somebody who has gone again.
                 Err(_) => return,
             }
+            listener.accepted = (listener.accepted + 1) % ACCEPTS_IN_TURN;
+            // A listener that is not watched stays so.
+            if listener.accepted == 0 && self.epoll.delete(&listener.fd).is_ok() {
+                return self.watch_for(number);
+            }
         }
     }
 
     fn unwatch_all(&self) {
-        for fd in self.listeners.values() {
+        for listener in self.listeners.values() {
             // It may not be watched just now, which is what is wanted.
-            let _ = self.epoll.delete(fd);
+            let _ = self.epoll.delete(&listener.fd);
         }
     }
 
@@ -202,11 +213,11 @@ impl EpollDriver {
     }
 
     fn watch_for(&self, number: usize) {
-        let Some(fd) = self.listeners.get(&number) else {
+        let Some(listener) = self.listeners.get(&number) else {
             return;
         };
         let event = EpollEvent::new(ACCEPT, LISTENER + number as u64);
-        if let Err(error) = self.epoll.add(fd, event) {
+        if let Err(error) = self.epoll.add(&listener.fd, event) {
             tracing::error!("cannot watch a listener: {error}");
         }
     }
@@ -367,7 +378,7 @@ fn once(sock: Sock) -> EpollEvent {
 
 impl Driver for EpollDriver {
     fn listen(&mut self, number: usize, fd: OwnedFd) {
-        self.listeners.insert(number, fd);
+        self.listeners.insert(number, Listener { fd, accepted: 0 });
         if self.accepts && self.full.is_none() {
             self.watch_for(number);
         }
@@ -375,8 +386,8 @@ impl Driver for EpollDriver {
 
     fn unlisten(&mut self, number: usize) {
         // Closing the descriptor alone would not end the watch: others have it as well.
-        if let Some(fd) = self.listeners.remove(&number) {
-            let _ = self.epoll.delete(fd);
+        if let Some(listener) = self.listeners.remove(&number) {
+            let _ = self.epoll.delete(listener.fd);
             self.pending.push_back(Event::Unlistened(number));
         }
     }

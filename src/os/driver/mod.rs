@@ -35,6 +35,9 @@ pub use windowed::WindowedDriver;
 
 /// Pause after the kernel refused a connection for want of memory or descriptors: it would refuse the next one too.
 const REFUSED_PAUSE: u64 = Mono::SECOND / 20;
+/// After this many connections a thread watches its listener anew. The kernel wakes the thread that has watched
+/// longest, so the threads take turns to accept.
+const ACCEPTS_IN_TURN: u32 = 32;
 /// Pause after the kernel refused to wait.
 const FAILED_PAUSE: u64 = Mono::SECOND / 10;
 /// How long the kernel may take to leave all sockets alone, and how often it is asked.

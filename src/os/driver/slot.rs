@@ -157,6 +157,8 @@ pub struct Listener {
     pub fd: OwnedFd,
     /// The kernel accepts from it.
     pub watched: bool,
+    /// Connections since the watch began.
+    pub accepted: u32,
     pub leaving: bool,
 }
 

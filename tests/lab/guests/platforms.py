@@ -13,6 +13,8 @@ import imaplib
 import json
 import os
 import poplib
+import re
+import resource
 import socket
 import ssl
 import statistics
@@ -47,6 +49,7 @@ LISTENERS = "".join([
       for kind, port in RESTRICTED.items()),
 ])
 LARGE = 20_000_000
+BURST = 3000
 TLS = ssl._create_unverified_context()  # The proxy has its self-signed certificate.
 ALL_LAYERS = {"no_new_privs", "landlock", "seccomp", "io_uring"}
 
@@ -190,6 +193,35 @@ def check_reload(user: str, proxy: Proxy) -> None:
         assert first.noop()[0] == "OK"
 
 
+def check_burst(proxy: Proxy) -> None:
+    """Before Linux 6.12 each line takes a whole receive buffer, so most of a burst has to wait for one."""
+    proxy.configure(f'cores = 1\nmail_unlimited_networks = "{NETWORK}"\n{SETTINGS}{LISTENERS}')
+    proxy.start()
+    pid = proxy.main_process()
+    rings = " ".join(re.findall(r"(\d+) -> \S*io_uring", proxy.guest.run(f"ls -l /proc/{pid}/fd || true")))
+
+    def stop_and_count() -> int:
+        """The kernel shows a ring's counters only while nobody uses it."""
+        shown = proxy.guest.run(f"kill -STOP {pid}; sleep 1; cd /proc/{pid}/fdinfo; cat {rings}")
+        return sum(map(int, re.findall(r"SqTail:\s*(\d+)", shown)))
+
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    clients = [socket.create_connection((GUEST, 143), PATIENCE) for _ in range(BURST)]
+    assert all(client.recv(1000).startswith(b"* OK") for client in clients)
+    before = stop_and_count()
+    for client in clients:
+        client.sendall(b"a NOOP\r\n")
+    proxy.guest.run(f"sleep 1; kill -CONT {pid}")
+    assert all(client.recv(1000).startswith(b"a OK") for client in clients)
+    each = (stop_and_count() - before) / BURST
+    proxy.guest.run(f"kill -CONT {pid}")
+    print(f"a burst of {BURST} lines takes {each:.1f} operations of io_uring for each", flush=True)
+    assert 1 < each < 10, "the work of a burst does not grow in line with its size"
+    for client in clients:
+        client.close()
+    proxy.stop()
+
+
 def check_memory_caps(user: str, proxy: Proxy) -> None:
     """A start serves, or names the remedy. The kernel never kills it."""
     for cap in ("16M", "32M", "64M", "128M"):
@@ -221,6 +253,8 @@ def check(name: str, directory: Path) -> None:
             check_promises(platform, proxy)
             check_reload(user, proxy)
             proxy.stop()
+            if name == "6.1":
+                check_burst(proxy)
             if platform.machine.cpus > 2:
                 check_memory_caps(user, proxy)
             assert not proxy.refusals(), proxy.refusals()

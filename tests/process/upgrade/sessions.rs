@@ -2,7 +2,7 @@
 
 use std::io::Read as _;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::thread;
 
 use homing_kit::nonce_ledger::{self, NonceLedger};
@@ -265,6 +265,36 @@ fn start_lone_proxy() -> Tier<Backend, Line> {
         .imap_backends(2)
         .set("shutdown_timeout", "\"1 hour\"")
         .start_upgradable()
+}
+
+/// The threads renew their watch of the listener while the processes change.
+#[test]
+fn upgrades_in_a_mass_login_lose_no_connection() {
+    let mut tier = Tier::builder()
+        .imap_backends(2)
+        .set("cores", "4")
+        .set("log_level", "\"info\"")
+        .set("mail_unlimited_networks", "\"127.0.0.0/8\"")
+        .start_upgradable();
+    let (imap, logins, is_over) = (tier.imap(0), &AtomicUsize::new(0), &AtomicBool::new(false));
+    thread::scope(|scope| {
+        for _ in 0..16 {
+            scope.spawn(move || {
+                while !is_over.load(Relaxed) {
+                    let user = format!("user{}", logins.fetch_add(1, Relaxed));
+                    assert_eq!(Client::log_in(imap, &user).ask("b NOOP"), "b OK done NOOP");
+                }
+            });
+        }
+        let _over = SetOnDrop(is_over);
+        for _ in 0..2 {
+            let before = logins.load(Relaxed);
+            wait_until("each thread has had its turn to accept", || {
+                logins.load(Relaxed) > before + 300
+            });
+            tier.proxies[0].upgrade();
+        }
+    });
 }
 
 fn move_to(tier: &Tier<Backend, Line>, user: &str, backend: usize) {

@@ -5,7 +5,7 @@ use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 use io_uring::opcode;
 use io_uring::types::{CancelBuilder, Fd};
 
-use super::super::{Event, REFUSED_PAUSE, refuses};
+use super::super::{ACCEPTS_IN_TURN, Event, REFUSED_PAUSE, refuses};
 use super::{Operation, UringDriver, outcome};
 use crate::clock;
 
@@ -17,7 +17,7 @@ impl UringDriver {
         if listener.watched || listener.leaving || !self.accepts || self.is_paused {
             return;
         }
-        listener.watched = true;
+        (listener.watched, listener.accepted) = (true, 0);
         let entry = opcode::AcceptMulti::new(Fd(listener.fd.as_raw_fd()))
             .flags(libc::SOCK_NONBLOCK | libc::SOCK_CLOEXEC)
             .build();
@@ -27,6 +27,8 @@ impl UringDriver {
     pub(super) fn accepted(&mut self, number: usize, result: i32, more: bool) -> Option<Event> {
         let listener = self.listeners.get_mut(&number)?;
         listener.watched = more;
+        listener.accepted = listener.accepted.wrapping_add(1);
+        let has_had_its_turn = more && listener.accepted == ACCEPTS_IN_TURN;
         let leaves = listener.leaving && !more;
         let event = match outcome(result) {
             Ok(_) => {
@@ -46,8 +48,16 @@ impl UringDriver {
             self.pending.push_back(Event::Unlistened(number));
         } else if !more && self.full.is_none() {
             self.accept_from(number);
+        } else if has_had_its_turn {
+            // The end of the watch begins the next one.
+            self.cancel_accept(number);
         }
         event
+    }
+
+    pub(super) fn cancel_accept(&mut self, number: usize) {
+        let accept = Operation::Accept.on(number as u32);
+        self.cancel(CancelBuilder::user_data(accept));
     }
 
     pub(super) fn accept_or_not(&mut self, accepts: bool) {
@@ -58,11 +68,7 @@ impl UringDriver {
             return self.accept_from_all();
         }
         let numbers: Vec<usize> = self.listeners.keys().copied().collect();
-        for number in numbers {
-            self.cancel(CancelBuilder::user_data(
-                Operation::Accept.on(number as u32),
-            ));
-        }
+        numbers.into_iter().for_each(|it| self.cancel_accept(it));
     }
 
     pub(super) fn accept_from_all(&mut self) {

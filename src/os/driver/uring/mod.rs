@@ -73,7 +73,7 @@ pub struct UringDriver {
     #[expect(clippy::vec_box, reason = "the kernel knows where each of them is")]
     addresses: Vec<Box<SockAddr>>,
     /// Sockets that want to read, and found no buffer. They come before all others.
-    starved: Vec<Sock>,
+    starved: VecDeque<Sock>,
     /// Sockets that want to read from the next turn on.
     asking: Vec<Sock>,
     receives: ReceiveCount,
@@ -146,7 +146,7 @@ impl UringDriver {
             gathers: 0,
             dials: Dials::default(),
             addresses: Vec::new(),
-            starved: Vec::new(),
+            starved: VecDeque::new(),
             asking: Vec::new(),
             receives: ReceiveCount::default(),
             parking: None,
@@ -379,6 +379,7 @@ impl Driver for UringDriver {
         let listener = Listener {
             fd,
             watched: false,
+            accepted: 0,
             leaving: false,
         };
         self.listeners.insert(number, listener);
@@ -393,9 +394,7 @@ impl Driver for UringDriver {
         };
         listener.leaving = true;
         if listener.watched {
-            self.cancel(CancelBuilder::user_data(
-                Operation::Accept.on(number as u32),
-            ));
+            self.cancel_accept(number);
         } else {
             self.listeners.remove(&number);
             self.pending.push_back(Event::Unlistened(number));
@@ -607,7 +606,11 @@ impl Driver for UringDriver {
         self.hand_over();
         let is_idle = self.pending.is_empty() && self.sent.is_empty();
         if is_idle && self.dying.is_empty() && self.ready.is_empty() {
-            let longest = self.dials.shorten(longest, self.full);
+            let longest = match self.starved.is_empty() {
+                true => self.dials.shorten(longest, self.full),
+                // No completion says that buffers are free again.
+                false => Duration::ZERO,
+            };
             self.enter(longest)?;
         }
         if self.ring.submission().is_empty() && self.later.is_empty() {

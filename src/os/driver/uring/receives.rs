@@ -44,22 +44,32 @@ impl UringDriver {
         }
     }
 
-    /// Has the kernel wait for all that want to read. Buffers go to the first of them, so those that found none are not
-    /// behind others again.
+    /// Has the kernel wait for all that want to read. Those that found no buffer come first, and only as many as there
+    /// are buffers now: the others would fail again in each turn.
     pub(super) fn receive_all(&mut self) {
-        let (mut starved, mut asking) = (take(&mut self.starved), take(&mut self.asking));
-        for &sock in &starved {
-            if let Some(slot) = self.slots.get_mut(sock.at()) {
-                slot.nonempty = true;
-            }
-        }
-        for sock in starved.drain(..).chain(asking.drain(..)) {
-            let slot = self.slots.get(sock.at());
-            if slot.is_some_and(|slot| slot.asked && !slot.reading) {
+        let served = self.starved.len().min(self.buffers.unfilled());
+        for _ in 0..served {
+            if let Some(sock) = self
+                .starved
+                .pop_front()
+                .filter(|&it| self.wants_receive(it))
+            {
+                self.slots[sock.at()].nonempty = true;
                 self.receive(sock);
             }
         }
-        (self.starved, self.asking) = (starved, asking);
+        let mut asking = take(&mut self.asking);
+        for sock in asking.drain(..) {
+            if self.wants_receive(sock) {
+                self.receive(sock);
+            }
+        }
+        self.asking = asking;
+    }
+
+    fn wants_receive(&self, sock: Sock) -> bool {
+        let slot = self.slots.get(sock.at());
+        slot.is_some_and(|slot| slot.asked && !slot.reading)
     }
 
     /// How many bytes have come before they were asked for, over all sockets.

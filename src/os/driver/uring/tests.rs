@@ -210,3 +210,32 @@ fn a_socket_with_an_old_receive_still_works_in_the_next_process() {
 fn a_lost_completion_is_fatal() {
     let _ = super::submitted(Err(std::io::Error::from_raw_os_error(libc::EBADR)));
 }
+
+#[test]
+fn a_burst_beyond_the_buffers_costs_few_receives_for_each_socket() {
+    if io_uring_is_refused() {
+        return;
+    }
+    const SOCKETS: u32 = 1000;
+    let (mut ring, ..) = one();
+    let (_, most) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
+    setrlimit(Resource::RLIMIT_NOFILE, most, most).unwrap();
+    let peers = Vec::from_iter((0..SOCKETS).map(|owner| {
+        let (mut peer, ours) = UnixStream::pair().unwrap();
+        let sock = ring.adopt(ours.into(), owner).unwrap();
+        ring.read(sock);
+        // Fills a buffer, as a single line does before Linux 6.12.
+        peer.write_all(&[b'x'; super::super::PIECE]).unwrap();
+        peer
+    }));
+    let mut silent = std::collections::BTreeSet::from_iter(0..SOCKETS);
+    let are_all_heard = (0..TURNS).any(|_| {
+        ring.wait(TURN).unwrap();
+        while let Some(Event::Received(owner)) = ring.next() {
+            silent.remove(&owner);
+        }
+        silent.is_empty()
+    });
+    assert!(are_all_heard, "{} of {} starve", silent.len(), peers.len());
+    assert!(ring.receives.0 <= 2 * SOCKETS, "{}", ring.receives.0);
+}
