@@ -4,8 +4,11 @@
 //! When the list is full, the client with the most entries loses its oldest one: who guesses names pushes out its own.
 //! Refused passwords have a list to themselves, so that no number of guessers hides a fault of the tier.
 
-use std::collections::{BTreeMap, VecDeque};
+mod list;
+
+use std::collections::BTreeMap;
 use std::fmt;
+use std::hash::Hash;
 use std::net::IpAddr;
 
 use homing_wire::home::HomeFault;
@@ -14,6 +17,7 @@ use homing_wire::metrics::{Exposition, Kind};
 
 use crate::wording::Wording;
 use crate::{DelayReason, Mono, Refusal, Via, Wall};
+use list::FailureList;
 
 /// Entries in each of the two lists; some hundred bytes each.
 pub const KEPT_MAX: usize = 256;
@@ -211,11 +215,10 @@ pub struct Failure {
 }
 
 impl Failure {
-    fn is_same(&self, other: &Failure) -> bool {
-        (self.reason, self.client, &self.user, &self.tag)
-            == (other.reason, other.client, &other.user, &other.tag)
-            && self.protocol == other.protocol
-            && self.typed_name == other.typed_name
+    /// What the repetitions of a failure have in common.
+    fn identity(&self) -> impl Eq + Hash + '_ {
+        let names = (&self.user, &self.typed_name, &self.tag);
+        (self.reason, self.client, names, &self.protocol)
     }
 }
 
@@ -253,8 +256,8 @@ struct Counter {
 /// The recent failed logins, and their counts.
 #[derive(Clone, Debug, Default)]
 pub struct Failures {
-    ours: VecDeque<Kept>,
-    theirs: VecDeque<Kept>,
+    ours: FailureList,
+    theirs: FailureList,
     counters: BTreeMap<Reason, Counter>,
     /// Failures since the start, by [`HomeFault`].
     not_home: [u64; HomeFault::ALL.len()],
@@ -289,20 +292,9 @@ impl Failures {
             true => &mut self.ours,
             false => &mut self.theirs,
         };
-        let known = list.iter().position(|it| it.failure.is_same(&failure));
-        let known = known.and_then(|at| list.remove(at));
-        if known.is_none()
-            && list.len() >= KEPT_MAX
-            && let Some(dropped) = make_room(list)
-        {
+        if let Some(dropped) = list.add(failure, wall) {
             self.complete_since = self.complete_since.max(dropped.last);
         }
-        list.push_back(Kept {
-            failure,
-            count: known.as_ref().map_or(0, |it| it.count) + 1,
-            first: known.map_or(wall, |it| it.first),
-            last: wall,
-        });
     }
 
     /// Counts a failure for [`Failures::recent`], without an entry in the lists. It is for clients that have named no user.
@@ -331,7 +323,7 @@ impl Failures {
 
     /// The last failures: faults of the tier first, then refused users; of both the newest first.
     pub fn last(&self) -> impl Iterator<Item = &Kept> {
-        self.ours.iter().rev().chain(self.theirs.iter().rev())
+        self.ours.newest_first().chain(self.theirs.newest_first())
     }
 
     /// How many there were lately, the most frequent reason first.
@@ -373,17 +365,6 @@ fn cut(text: &mut String) {
         text.truncate(end);
         text.push('…');
     }
-}
-
-/// Takes out the oldest failure of the client that has the most.
-fn make_room(list: &mut VecDeque<Kept>) -> Option<Kept> {
-    let mut counts: BTreeMap<Option<IpAddr>, usize> = BTreeMap::new();
-    for kept in &*list {
-        *counts.entry(kept.failure.client).or_default() += 1;
-    }
-    let most = counts.values().max().copied();
-    let loses = |kept: &Kept| counts.get(&kept.failure.client).copied() == most;
-    list.remove(list.iter().position(loses)?)
 }
 
 #[cfg(test)]
@@ -488,6 +469,31 @@ mod tests {
             failures.add(failure(&format!("x{second}"), 1, DEAD), wall, mono);
             assert_eq!(failures.complete_since(), at(expected).0);
         }
+    }
+
+    #[test]
+    fn the_client_with_most_entries_loses_its_oldest_and_of_equals_the_oldest_goes() {
+        let mut failures = Failures::default();
+        let mut model: Vec<Failure> = Vec::new();
+        let (wall, mono) = at(0);
+        for step in 0..3000_u32 {
+            let mixed = step.wrapping_mul(2_654_435_761) >> 8;
+            let new = failure(&format!("x{}", mixed % 7), (mixed / 7 % 150) as u8, DEAD);
+            failures.add(new.clone(), wall, mono);
+            model.retain(|it| *it != new);
+            if model.len() == KEPT_MAX {
+                let mut counts = BTreeMap::<_, usize>::new();
+                for failure in &model {
+                    *counts.entry(failure.client).or_default() += 1;
+                }
+                let most = counts.values().max();
+                let loser = model.iter().position(|it| counts.get(&it.client) == most);
+                model.remove(loser.unwrap());
+            }
+            model.push(new);
+        }
+        assert_eq!(model.len(), KEPT_MAX);
+        assert!(failures.last().map(|it| &it.failure).eq(model.iter().rev()));
     }
 
     #[test]
