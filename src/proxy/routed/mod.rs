@@ -116,6 +116,7 @@ impl RoutedClients {
         let place = self.clients.vacant_entry();
         let key = place.key();
         if let Some(client) = Client::new(fd, key, service, peer, &mut *thread.io) {
+            self.common.balance.add_routed(client.service.spec.protocol);
             place.insert(client);
             self.with_client(key, thread, now, Client::begin);
         }
@@ -314,7 +315,8 @@ impl RoutedClients {
         let env = &mut thread.context_with(&mut self.common, now);
         act(client, env);
         if client.settle(env) {
-            self.clients.remove(key);
+            let protocol = self.clients.remove(key).service.spec.protocol;
+            self.common.balance.remove_routed(protocol);
         } else if let Some(due) = client.next_due(now) {
             thread
                 .timers

@@ -12,11 +12,17 @@ use crate::config::Served;
 use crate::limits::session_limit::SessionLimit;
 use crate::messages::CommandQueue;
 use homing_core::Mono;
+use homing_mail::routed::RoutedProtocol;
 use homing_os::mailbox::Mailbox;
 use homing_os::spread::{Load, place};
 
 /// A connection, what is served there, and when it was accepted.
 type Accepted = (OwnedFd, Served, Mono);
+
+/// LMTP clients are served by few threads, since each thread has its own idle connections to the backends. One more
+/// thread serves them for each so many.
+const LMTP_CLIENTS_OF_THREAD: usize = 64;
+const LEAST_LMTP_THREADS: usize = 2;
 
 struct Member {
     mailbox: CommandQueue,
@@ -30,6 +36,10 @@ struct Member {
 pub(crate) struct Balance {
     members: Box<[CachePadded<Member>]>,
     limit: SessionLimit,
+    /// LMTP clients of all threads.
+    lmtp_clients: AtomicUsize,
+    /// How many LMTP clients were placed so far.
+    lmtp_placed: AtomicUsize,
 }
 
 impl Balance {
@@ -44,7 +54,12 @@ impl Balance {
             }))
         };
         let members = (0..count).map(member).collect::<io::Result<_>>()?;
-        Ok(Balance { members, limit })
+        Ok(Balance {
+            members,
+            limit,
+            lmtp_clients: AtomicUsize::new(0),
+            lmtp_placed: AtomicUsize::new(0),
+        })
     }
 
     pub fn threads(&self) -> usize {
@@ -99,6 +114,31 @@ impl Balance {
         taken.is_ok().then_some(busiest)
     }
 
+    /// Counts a routed client that has come.
+    pub fn add_routed(&self, protocol: RoutedProtocol) {
+        if protocol == RoutedProtocol::Lmtp {
+            self.lmtp_clients.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Counts a routed client that has gone.
+    pub fn remove_routed(&self, protocol: RoutedProtocol) {
+        if protocol == RoutedProtocol::Lmtp {
+            self.lmtp_clients.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
+
+    /// The thread for a new LMTP client. `None`: it is another client, or LMTP uses all threads.
+    fn lmtp_thread(&self, served: &Served) -> Option<usize> {
+        if !matches!(served, Served::Routed(it) if it.spec.protocol == RoutedProtocol::Lmtp) {
+            return None;
+        }
+        let clients = self.lmtp_clients.load(Ordering::Relaxed);
+        let threads = LEAST_LMTP_THREADS.max(clients.div_ceil(LMTP_CLIENTS_OF_THREAD));
+        (threads < self.threads())
+            .then(|| self.lmtp_placed.fetch_add(1, Ordering::Relaxed) % threads)
+    }
+
     /// Gives a connection that `thread`, which has `own`, has accepted to one with fewer. `None`: it was given.
     pub fn keep(
         &self,
@@ -108,7 +148,8 @@ impl Balance {
         served: &Served,
         arrived: Mono,
     ) -> Option<OwnedFd> {
-        let to = place(thread, own, self.members.iter().map(|member| &member.load));
+        let by_load = || place(thread, own, self.members.iter().map(|member| &member.load));
+        let to = self.lmtp_thread(served).unwrap_or_else(by_load);
         if to == thread {
             return Some(fd);
         }

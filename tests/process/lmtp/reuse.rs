@@ -233,3 +233,18 @@ fn assert_no_reuse(tier: &Tier<LmtpBackend>, client: &mut Client) {
     deliver_once(tier, client);
     assert_eq!(count(tier, REUSES), reuses);
 }
+
+#[test]
+fn clients_on_a_host_with_many_cores_share_the_idle_connections() {
+    const CLIENTS: usize = 16;
+    let tier = lmtp_tier(1).set("cores", "16").start();
+    let mut clients = Vec::from_iter((0..CLIENTS).map(|_| connect(&tier)));
+    // Of clients that are spread over all threads, only half find one.
+    wait_until("each client finds an idle connection", || {
+        let before = count(&tier, REUSES);
+        for client in &mut clients {
+            deliver_once(&tier, client);
+        }
+        count(&tier, REUSES) - before == CLIENTS as u64
+    });
+}
