@@ -50,6 +50,9 @@ impl Queue {
             self.outage = Outage::default();
         }
         self.absence.take_if(|absence| !absence.is_current(now));
+        if self.waiting.is_empty() {
+            self.outage.forget_overflow(now);
+        }
         if self.waiting.is_empty() && self.has_room(limit) {
             self.running += 1;
             return None;
@@ -252,6 +255,8 @@ pub(crate) enum Contact {
     Greeted,
     /// The backend was absent at this time.
     Absent(Mono),
+    /// The backend's listen queue has dropped the connection, as was found at that time.
+    Forgotten(Mono),
 }
 
 /// One login that is counted at a backend, or waits for that, until this is dropped.
@@ -339,7 +344,7 @@ impl BackendTurn {
 
 impl Drop for BackendTurn {
     fn drop(&mut self) {
-        let is_plain = self.rank.is_none() && !matches!(self.contact, Some(Contact::Absent(_)));
+        let is_plain = self.rank.is_none() && matches!(self.contact, None | Some(Contact::Greeted));
         if is_plain && self.port.try_count(|running| Some(running - 1)) {
             return;
         }
@@ -355,6 +360,7 @@ impl Drop for BackendTurn {
                     queue.outage.failed(now);
                     queue.absence = Some(Absence::after(queue.absence, now));
                 }
+                Some(Contact::Forgotten(now)) => queue.outage.overflowed(now),
                 None => {}
             }
             queue.admit(self.turns.limit());
@@ -368,6 +374,33 @@ impl Drop for BackendTurn {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn after_an_overflow_few_logins_connect_and_their_number_grows_slowly() {
+        let turns = Arc::new(BackendTurns::default());
+        let backend = BackendService::new([10, 2, 0, 1].into(), 143);
+        let take = |now| BackendTurn::take(&turns, backend, 0, now, || Box::new(|| ()));
+        let count_waiting =
+            |all: &mut Vec<BackendTurn>| all.iter_mut().map(is_waiting).filter(|&it| it).count();
+        let mut logins = Vec::from_iter((0..200).map(|_| take(Mono(0))));
+        for login in &mut logins {
+            login.note(Contact::Forgotten(Mono(0)));
+        }
+        let _still_queued_at_the_backend = take(Mono(0));
+        logins.clear();
+        logins.extend((0..200).map(|_| take(Mono(0))));
+        // One more connects as a probe.
+        assert_eq!(count_waiting(&mut logins), 200 - 32);
+        for mut login in logins.drain(..80) {
+            assert!(!is_waiting(&mut login));
+            login.note(Contact::Greeted);
+        }
+        assert_eq!(count_waiting(&mut logins), 120 - 41);
+
+        logins.clear();
+        logins.extend((0..200).map(|_| take(Mono(4 * Mono::SECOND))));
+        assert_eq!(count_waiting(&mut logins), 0);
+    }
 
     fn is_waiting(turn: &mut BackendTurn) -> bool {
         turn.poll(Mono(0)) != TurnState::Running

@@ -175,7 +175,10 @@ impl Login {
             return;
         }
         match (self.queue.ungreeted(context.now), self.session.backend()) {
-            (Some(Ungreeted::Forgotten), _) => self.session.connect_again(),
+            (Some(Ungreeted::Forgotten), _) => {
+                self.queue.note(Contact::Forgotten(context.now));
+                self.session.connect_again();
+            }
             (Some(Ungreeted::Late), Some(backend)) => {
                 context.link.proxy.backend_turns.note_late(backend);
             }
