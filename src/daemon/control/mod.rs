@@ -200,7 +200,16 @@ pub type Read = Result<Loaded, Vec<Problem>>;
 pub type ReadAgain = Arc<dyn Fn() -> Read + Send + Sync>;
 
 /// See [`Reload::apply`].
-pub type Apply = Rc<dyn Fn(Read, &Config) -> Result<Reloaded, Vec<String>>>;
+pub type Apply = Rc<dyn Fn(Read, &Config, Occasion) -> Result<Reloaded, Vec<String>>>;
+
+/// Why the files of the configuration are read again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Occasion {
+    /// An operator has asked for it, and learns the result.
+    Reload,
+    /// A secret has been renewed. It must take effect before the old one expires.
+    Renewal,
+}
 
 /// How the configuration is read again.
 pub struct Reload {

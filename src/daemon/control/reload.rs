@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::elsewhere::{BlockingError, elsewhere};
-use super::{Read, Reload, Shared};
+use super::{Occasion, Read, Reload, Shared};
 use crate::signals::{ControlSource, Notice};
 use crate::systemd;
 use homing_api::process::ReloadResult;
@@ -95,7 +95,7 @@ impl Shared {
             .iter()
             .flat_map(|loaded| loaded.settings.director_mail_servers.clone())
             .collect();
-        let reloaded = (reload.apply)(read, &current)?;
+        let reloaded = (reload.apply)(read, &current, Occasion::Reload)?;
         self.process.note_reloaded_backends(backends);
         self.process.note_pending_settings(reloaded.pending.clone());
         let result = ReloadResult {

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::{Apply, Shared};
+use super::{Apply, Occasion, Shared};
 use crate::tasks::next_period;
 use homing_settings::{Config, Loaded};
 
@@ -59,7 +59,7 @@ pub(super) async fn watch(shared: Rc<Shared>, mut targets: SecretTargets, apply:
                 settings: Config::clone(&current),
                 warnings: Vec::new(),
             };
-            if let Ok(reloaded) = apply(Ok(same), &current) {
+            if let Ok(reloaded) = apply(Ok(same), &current, Occasion::Renewal) {
                 shared.publish(reloaded, None);
             }
         }

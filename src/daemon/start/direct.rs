@@ -12,7 +12,9 @@ use super::faults::{self, Subject};
 use super::log::Level;
 use super::state::SavedState;
 use super::{RunOptions, http, ring};
-use crate::control::{self, Control, Origin, Read, ReadAgain, Reload, Reloaded, SecretTargets};
+use crate::control::{
+    self, Control, Occasion, Origin, Read, ReadAgain, Reload, Reloaded, SecretTargets,
+};
 use crate::preflight::{self, Refused};
 use crate::signals::{self, ControlSource};
 use crate::upgrade::take::ReceivedState;
@@ -278,8 +280,8 @@ fn apply(
     http: Arc<ArcSwap<http_io::HttpCredentials>>,
     user_table: Arc<UserTable>,
     adjust: impl Fn(&mut Config),
-) -> impl Fn(Read, &Config) -> Result<Reloaded, Vec<String>> {
-    move |read, current| {
+) -> impl Fn(Read, &Config, Occasion) -> Result<Reloaded, Vec<String>> {
+    move |read, current, occasion| {
         let mut warnings = Vec::new();
         let mut new = match read {
             Ok(loaded) => {
@@ -300,9 +302,9 @@ fn apply(
         warn(&of_ring);
         warnings.extend(of_ring.iter().map(ToString::to_string));
         let served = usable(http::config(&new), "the files of http_*")?;
-        let proxy_files = ProxyFiles::read(&new)
+        let mut proxy_files = ProxyFiles::read(&new)
             .map_err(|error| logged(vec![format!("{error}; nothing was changed")]))?;
-        let alias_loss = alias_loss(&user_table, &new, &proxy_files)?;
+        let alias_loss = alias_loss(&user_table, &new, &mut proxy_files, occasion)?;
         for change in &changes {
             match change.reload {
                 table::Reload::Live => tracing::info!("reload: {change}"),
@@ -339,15 +341,22 @@ fn apply(
     }
 }
 
-/// Rejects an alias file that has lost all its aliases, and returns a smaller loss.
+/// Rejects an alias file that has lost all its aliases, and returns a smaller loss. A renewal goes on with the aliases
+/// in force.
 fn alias_loss(
     user_table: &UserTable,
     new: &Config,
-    files: &ProxyFiles,
+    files: &mut ProxyFiles,
+    occasion: Occasion,
 ) -> Result<Option<AliasLoss>, Vec<String>> {
     let in_force = user_table.homes.former_names();
     let loss = AliasLoss::between(&in_force.rules().aliases, &files.names.aliases);
     match loss.filter(|_| new.username_alias_file.is_some()) {
+        Some(loss @ AliasLoss::All { .. }) if occasion == Occasion::Renewal => {
+            tracing::error!("reload: {loss}; the old aliases stay in force");
+            files.names.aliases = Arc::clone(&in_force.rules().aliases);
+            Ok(None)
+        }
         Some(loss @ AliasLoss::All { .. }) => {
             Err(logged(vec![format!("reload: {loss}; nothing was changed")]))
         }

@@ -263,11 +263,18 @@ pub fn check_ticket_secrets(settings: &Config) -> Result<(), SetupError> {
     tickets::read_secrets(settings).map(drop)
 }
 
-/// A sentence for each line of the alias file that has no effect.
+/// A sentence for each line of the alias file that has no effect, or for a file without any line.
 pub fn alias_warnings(settings: &Config, rules: &Rules) -> impl Iterator<Item = String> {
     let file = settings.username_alias_file.clone().unwrap_or_default();
-    let sentence = move |what| format!("username_alias_file: {}: {what}", file.display());
-    rules.aliases.ignored().iter().map(sentence)
+    let (aliases, is_read) = (
+        &rules.aliases,
+        settings.username_alias_file.is_some() && serves_mail(settings),
+    );
+    let empty = (is_read && aliases.is_empty() && aliases.ignored().is_empty())
+        .then(|| "it has no alias: if its export has failed, restore it and reload".to_owned());
+    let ignored = aliases.ignored().iter().map(ToString::to_string);
+    (empty.into_iter().chain(ignored))
+        .map(move |what| format!("username_alias_file: {}: {what}", file.display()))
 }
 
 fn names_with_warnings(settings: &Config) -> Result<Rules, SetupError> {

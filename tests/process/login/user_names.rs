@@ -1,6 +1,7 @@
 //! One mailbox has one backend, however its name is typed.
 
 use std::fs;
+use std::path::Path;
 
 use nix::sys::signal::Signal;
 use serde_json::Value;
@@ -208,4 +209,37 @@ fn a_reload_rejects_an_emptied_alias_file_and_warns_of_a_cut_one() {
     fs::write(config, text.replace("username_alias_file", "#")).unwrap();
     tier.expect(&["reload"], 0, "username_alias_file");
     wait_until("the aliases are gone", || !roles_follow_ann());
+}
+
+#[test]
+fn an_emptied_alias_file_blocks_no_renewed_secret_and_warns_at_a_start() {
+    let aliases = String::from_iter((0..40).map(|number| format!("role{number} ann\n")));
+    let mut tier = Tier::builder()
+        .imap_backends(2)
+        .set_file("username_alias_file", "aliases", &aliases)
+        .set_path("doveadm_password_file", "password")
+        .configure(|site, _| {
+            point_to_new_file(&site.path("password"), "first");
+            site
+        })
+        .start();
+    let (homing, file) = (&tier.proxies[0], tier.proxies[0].site.path("aliases"));
+    assert!(!homing.log().contains("has no alias"), "{}", homing.log());
+    fs::write(file, "# exported\n").unwrap();
+    point_to_new_file(&homing.site.path("password"), "second");
+    homing.wait_said("the old aliases stay in force");
+    homing.wait_said("reload: done");
+    let is_at_first = |name: &str| tier.try_login(0, name).1.ends_with(" at 0");
+    assert!((0..40).all(|number| is_at_first(&format!("role{number}")) == is_at_first("ann")));
+
+    tier.proxies[0].stop_and_start();
+    tier.proxies[0].wait_said("it has no alias: if its export has failed");
+}
+
+/// Switches a symbolic link to a new file, which has its own name as its text.
+fn point_to_new_file(link: &Path, name: &str) {
+    let (file, new_link) = (link.with_file_name(name), link.with_extension("new"));
+    fs::write(&file, name).unwrap();
+    std::os::unix::fs::symlink(file, &new_link).unwrap();
+    fs::rename(new_link, link).unwrap();
 }
