@@ -70,6 +70,7 @@ fn state(daemon: &DaemonHandles) -> ProxyState {
         serves_mail: serves_mail(&config),
         serves_dovecot: config.serves_dovecot(),
         reaches_no_backend: facts.reaches_no_backend,
+        rebalance_backends_left: rebalance_backends_left(daemon),
         connections: connections as u64,
         connection_limit: daemon.mail.host_limits.connection_limit() as u64,
         summary: released::judge(&facts).to_string(),
@@ -85,6 +86,14 @@ fn state(daemon: &DaemonHandles) -> ProxyState {
             .map(ToString::to_string)
             .collect(),
     }
+}
+
+/// A flush of a backend that is down is a failover, or `backend disable`.
+fn rebalance_backends_left(daemon: &DaemonHandles) -> Option<u64> {
+    let snapshot = daemon.user_table.snapshot();
+    let backends = snapshot.backends.iter().flatten();
+    let left = backends.filter(|it| !it.shown.down && snapshot.flushing.contains(&it.id));
+    Some(left.count() as u64).filter(|&count| count > 0)
 }
 
 fn state_word(facts: &Facts, connections: usize) -> &'static str {

@@ -23,6 +23,9 @@ pub struct DrainBody {
     /// Graceful: wait until each user's sessions are idle, this many seconds at most.
     #[serde(rename = "gentle")]
     pub graceful: Option<NonZeroU32>,
+    /// Keep that rate or time, even beyond the limit on parallel moves.
+    #[serde(default)]
+    pub paced: bool,
 }
 
 /// How fast the users of a backend leave.
@@ -37,7 +40,11 @@ pub enum Pace {
 
 impl DrainBody {
     pub(super) fn change(self) -> Result<BackendChange, Problem> {
-        let DrainBody { rate, graceful } = self;
+        let DrainBody {
+            rate,
+            graceful,
+            paced,
+        } = self;
         if rate.is_some_and(|rate| rate.get() > MAX_RATE) {
             return Err(Problem::bad(format!(
                 "rate: 1 to {MAX_RATE} users a second"
@@ -48,7 +55,7 @@ impl DrainBody {
         Ok(BackendChange::Drain {
             pace,
             graceful,
-            paced: false,
+            paced,
             deferred: false,
         })
     }
@@ -115,6 +122,17 @@ fn rate_for(users: u64, seconds: u64) -> NonZeroU32 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_request_exceeds_the_limit_on_parallel_moves_only_if_it_says_so() {
+        for (body, expected) in [
+            (r#"{"rate": 500}"#, false),
+            (r#"{"rate": 500, "paced": true}"#, true),
+        ] {
+            let change = serde_json::from_str::<DrainBody>(body).unwrap().change();
+            assert!(matches!(change, Ok(BackendChange::Drain { paced, .. }) if paced == expected));
+        }
+    }
 
     #[test]
     fn the_rate_is_high_enough_and_never_0() {

@@ -262,6 +262,8 @@ pub(super) mod interop {
     use super::*;
     use homing_kit::standalone::Site;
 
+    use crate::process::rig::stage::begin_order;
+
     /// What a command prints on a terminal of 100 columns and 30 lines, until it ends or `shell_prefix` ends it.
     pub fn on_terminal(site: &Site, shell_prefix: &str, words: &str) -> String {
         let line = format!(
@@ -313,6 +315,27 @@ pub(super) mod interop {
             words_of_dovecot("it comes from the passdb\nauthor").len(),
             1
         );
+    }
+
+    #[test]
+    fn the_status_shows_a_rebalance_and_its_command_says_when_a_stop_has_ended_it() {
+        let mut tier = Tier::builder().proxies(2).imap_backends(2).start();
+        tier.answer(0, &["backend", "weight", &tier.backend(1), "0"]);
+        (0..30).for_each(|number| _ = log_in(&tier, 1, &format!("user{number}")));
+        tier.answer(0, &["backend", "weight", &tier.backend(1), "100"]);
+        let runner = tier.proxies.pop().unwrap();
+        let status = || on_terminal(&tier.proxies[0].site, "", "status");
+        assert!(!status().contains("rebalance"), "{}", status());
+
+        let rebalance = begin_order(&runner.site, &["backend", "rebalance", "--within", "1h"]);
+        let running = format!("A rebalance is running at proxy {}", tier.proxy_ip(1));
+        wait_until("the other proxy shows it", || status().contains(&running));
+        runner.stop();
+        let ended = rebalance.join().unwrap();
+        let error = String::from_utf8_lossy(&ended.stderr);
+        assert_eq!(ended.status.code(), Some(75), "{error}");
+        assert!(error.contains("ends a rebalance"), "{error}");
+        assert!(!status().contains("rebalance"), "{}", status());
     }
 
     #[test]

@@ -292,13 +292,25 @@ impl Client {
                 line = self.line(most)?;
             }
         }
-        line.ok_or_else(|| {
-            Failure::temporary(format!(
-                "{} hung up on {}: the proxy has stopped, or rejects the arguments; its log says why",
-                self.place,
-                command.word()
-            ))
-        })
+        line.ok_or_else(|| self.hung_up(command))
+    }
+
+    fn hung_up(&self, command: &Command) -> Failure {
+        let command = match command {
+            Command::Graceful { command, .. } => command,
+            other => other,
+        };
+        let (place, word) = (&self.place, command.word());
+        let remedy = match command {
+            Command::HostResetUsers { .. } => {
+                ". A stop or restart ends a rebalance or flush, and the remaining users stay where they are: repeat the \
+                 command"
+            }
+            _ => "",
+        };
+        Failure::temporary(format!(
+            "{place} hung up on {word}: the proxy has stopped, or rejects the arguments; its log says why{remedy}"
+        ))
     }
 
     /// Lets the output show names in the place of the ids that a reply had. If that fails, the reply still counts.

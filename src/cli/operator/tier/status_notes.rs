@@ -1,4 +1,5 @@
-//! What `homing status` says above its table: drains, unreachable proxies, and what only several proxies together know.
+//! What `homing status` says above its table: drains, rebalances, unreachable proxies, and what only several proxies
+//! together know.
 
 use std::io::{self, IsTerminal};
 
@@ -7,7 +8,8 @@ use super::proxies::unreachable_lines;
 use crate::operator::connection::client::Client;
 use crate::operator::display::output::{self, safe};
 use crate::operator::failure::Failure;
-use homing_api::tier::{ShowTier, TierReport};
+use homing_api::tier::{ProxySummary, ShowTier, TierReport};
+use homing_core::words::counted;
 use homing_wire::admin::Host;
 
 /// In a pipe, and on a terminal without a size, the table stands alone and the notes go to standard error. If that is no
@@ -50,5 +52,14 @@ fn notes(tier: &TierReport, backends: &[BackendRow]) -> Vec<String> {
     warnings
         .chain(unreachable_lines(tier))
         .chain(drains)
+        .chain(tier.proxies.iter().filter_map(rebalance_text))
         .collect()
+}
+
+fn rebalance_text(proxy: &ProxySummary) -> Option<String> {
+    let left = counted(proxy.state.rebalance_backends_left?, "backend");
+    Some(format!(
+        "A rebalance is running at proxy {}, with {left} left. A restart of that proxy ends it.",
+        safe(&proxy.proxy)
+    ))
 }
