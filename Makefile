@@ -59,7 +59,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all help demo unit test test-interop test-driver test-optimised lint doc lint-scripts deny test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos old-program test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-oldest-rust test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-ordinary-days test-director-guide test-ansible test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-loadgen bench-certificates bench-sessions bench-scale bench-long-link bench-recovery bench-migration soak pictures screenshots site pgo deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check periodic-check
+.PHONY: all help demo unit test test-interop test-driver test-optimised lint doc lint-scripts deny test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos old-program test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-oldest-rust test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-ordinary-days test-director-guide test-ansible test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-threads bench-loadgen bench-certificates bench-sessions bench-scale bench-long-link bench-recovery bench-migration soak pictures screenshots site pgo deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check periodic-check
 
 ## Every day
 
@@ -266,7 +266,7 @@ bench: ## Homing as the director of Dovecot's login processes: an hour
 
 # It works on a busy machine too, and fails if a count is over 3 % above the record in benches/results.md.
 # Write that record: make bench-counts RECORD=1. Any two builds: make bench-counts HOMING=PROGRAM BESIDE=PROGRAM
-bench-counts: ## instructions and system calls of a login, an exchange and a lookup: two minutes
+bench-counts: ## instructions, atomic operations and system calls of a login, an exchange and a lookup: two minutes
 	sh tests/setup.sh counts
 	$(if $(HOMING),,$(CARGO) build --release --bin homing)
 	python3 benches/counts.py --homing "$(or $(HOMING),target/release/homing)" $(if $(BESIDE),--beside "$(BESIDE)") \
@@ -292,6 +292,13 @@ bench-storm: ## storms of logins and of handshakes: a minute
 	$(DIST_BUILD) --bin homing
 	$(LOAD_BUILD)
 	python3 benches/storms.py $(if $(BESIDE),--beside "$(BESIDE)")
+
+# Any two builds: make bench-threads HOMING=PROGRAM BESIDE=PROGRAM. Write results.md: RECORD=1
+bench-threads: ## a mass login at 64 serving cores, and the threads that all others feed: two minutes
+	$(if $(HOMING),,$(DIST_BUILD) --bin homing)
+	$(LOAD_BUILD)
+	python3 benches/threads.py $(if $(HOMING),--homing "$(HOMING)") $(if $(BESIDE),--beside "$(BESIDE)") \
+	    $(if $(RECORD),--record)
 
 # It fails if two threads take over 10 % more. With another program: make bench-loadgen LOADGEN=PROGRAM
 bench-loadgen: ## the generator's own CPU time for a login, with one thread and with two: three minutes

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""`make bench-counts`: instructions and system calls of a login, an exchange and a lookup; memory of an idle session.
+"""`make bench-counts`: the work of a login, a wrong password, an exchange and a lookup; memory of an idle session.
 
     benches/counts.py [--homing PROGRAM] [--beside OTHER | --record] [--only instructions,io_uring,epoll,memory]
 
@@ -15,6 +15,8 @@ import contextlib
 import ctypes
 import dataclasses
 import functools
+import ipaddress
+import itertools
 import os
 import pathlib
 import re
@@ -34,12 +36,17 @@ from proxy_rig import Running
 HEADING = "## Counts"
 # Percent by which a count may grow.
 LIMIT = 3.0
+# Atomic operations are few, so timers show in them. Less than this much growth is noise.
+ATOMICS_NOISE = 0.5
 PLAIN_PORT, TLS_PORT = 1143, 1993
 MAIL_THREAD, LOOKUP_THREAD = "mail-0", "serve-0*"
 USER = "user@example.org"
 # The larger of the two sizes; lookups are as many as exchanges. The warm-up and the smaller size have a tenth.
 LOGINS, EXCHANGES = 100, 1000
 FEW_SESSIONS, MANY_SESSIONS = 1000, 5000
+# The entries of Homing's list of failed logins.
+KEPT_FAILURES = 256
+FIRST_GUESSER = ipaddress.IPv4Address(f"{proxy_rig.NET}.64.1")
 CONFIG = """
 director_mail_servers = "{backend}"
 imap_backend_port = {port}
@@ -50,6 +57,7 @@ auth_userdb_path = "{{dir}}/userdb"
 kick_service = "none"
 # Descriptors for login processes are reserved, and would be missing for the idle sessions.
 client_limit = 100
+login_plain_networks = "127.0.0.0/8"
 ssl_server_cert_file = "{{dir}}/cert.pem"
 ssl_server_key_file = "{{dir}}/key.pem"
 {more}
@@ -76,11 +84,12 @@ path = "{{dir}}/login"
 mode = "0666"
 """
 INSTRUCTIONS = "instructions"
+ATOMICS = "atomic operations"
 URING_CALLS = "system calls, io_uring"
 URING_OPERATIONS = "io_uring operations"
 EPOLL_CALLS = "system calls, epoll"
 BYTES = "bytes"
-COLUMNS = [INSTRUCTIONS, URING_CALLS, URING_OPERATIONS, EPOLL_CALLS, BYTES]
+COLUMNS = [INSTRUCTIONS, ATOMICS, URING_CALLS, URING_OPERATIONS, EPOLL_CALLS, BYTES]
 
 # By row and column.
 Counts = dict[tuple[str, str], float]
@@ -91,9 +100,9 @@ Totals = dict[str, int]
 def instructions(proxy: Running, thread: Thread) -> Totals:
     """Has callgrind write a further dump of this thread, and adds up all dumps."""
 
-    def totals() -> list[int]:
-        return [int(total) for dump in proxy.folder.glob("dumps/callgrind.*")
-                for total in re.findall(rb"\ntotals: (\d+)\n", dump.read_bytes()[-100:])]
+    def totals() -> list[tuple[bytes, bytes]]:
+        return [total for dump in proxy.folder.glob("dumps/callgrind.*")
+                for total in re.findall(rb"\ntotals: (\d+) ?(\d*)\n", dump.read_bytes()[-100:])]
 
     known = len(totals())
     ctypes.CDLL(None).tgkill(proxy.process.pid, thread.tid, signal.SIGWINCH)
@@ -102,7 +111,8 @@ def instructions(proxy: Running, thread: Thread) -> Totals:
         if time.monotonic() > deadline:
             raise LoadError("callgrind writes no dump")
         time.sleep(0.05)
-    return {INSTRUCTIONS: sum(found)}
+    # Callgrind leaves out a zero at the end of a line.
+    return {column: sum(int(total[at] or 0) for total in found) for at, column in enumerate((INSTRUCTIONS, ATOMICS))}
 
 
 def traced_calls(proxy: Running, thread: Thread) -> list[str]:
@@ -139,7 +149,7 @@ CALLGRIND = ("sh", "-ec", """
     cc -shared -fPIC -o {dir}/preload.so "$0"
     mkdir -m 1777 {dir}/dumps
     LD_PRELOAD={dir}/preload.so exec valgrind --quiet --vgdb=no --tool=callgrind --separate-threads=yes \\
-        --callgrind-out-file={dir}/dumps/callgrind "$@"
+        --collect-bus=yes --callgrind-out-file={dir}/dumps/callgrind "$@"
 """, str(proxy_rig.ROOT / "benches/under_callgrind.c"))
 TOOLS = {
     # Valgrind stops all threads while one waits for io_uring, and knows neither Landlock nor seccomp.
@@ -193,20 +203,24 @@ class Meter:
         self.pause: Pause = functools.partial(lockstep.wait_until_idle, thread, Thread(proxy.process.pid, "log"))
         self.totals = functools.partial(totals, proxy, thread)
 
-    def count(self, operation: Callable[[], None], size: int) -> dict[str, float]:
-        """The counts of one operation, by column. Both sizes get the same time, so that periodic timers cancel."""
+    def count(self, operation: Callable[[], None], size: int,
+              finish: Callable[[], None] = lambda: None) -> dict[str, float]:
+        """The counts of one operation, by column. Both sizes get the same time, so that periodic timers cancel.
+        `finish` ends what the operations have left under way."""
         small = size // 10
-        warm, _ = self.repeat(operation, small, 0)
-        first, seconds = self.repeat(operation, size, 0)
-        second, _ = self.repeat(operation, small, seconds)
+        warm, _ = self.repeat(operation, finish, small, 0)
+        first, seconds = self.repeat(operation, finish, size, 0)
+        second, _ = self.repeat(operation, finish, small, seconds)
         return {column: ((first[column] - warm[column]) - (second[column] - first[column])) / (size - small)
                 for column in warm}
 
-    def repeat(self, operation: Callable[[], None], times: int, at_least: float) -> tuple[Totals, float]:
+    def repeat(self, operation: Callable[[], None], finish: Callable[[], None], times: int,
+               at_least: float) -> tuple[Totals, float]:
         """Returns the totals afterwards, and the seconds that the operations have taken."""
         began = time.monotonic()
         for _ in range(times):
             operation()
+        finish()
         seconds = time.monotonic() - began
         time.sleep(max(0.0, at_least - seconds))
         self.pause()
@@ -217,6 +231,27 @@ def log_in_and_hang_up(connect: Callable[[], MailClient]) -> None:
     client = connect()
     client.log_in(USER)
     client.hang_up()
+
+
+def count_wrong_passwords(proxy: Running, backend: Backend, meter: Meter) -> dict[str, float]:
+    """Each comes from a new address, for a new user. The answers are delayed, so they are read together."""
+    numbers = itertools.count()
+    waiting: list[MailClient] = []
+
+    def guess() -> None:
+        number = next(numbers)
+        waiting.append(MailClient((proxy.address, PLAIN_PORT), None, backend, meter.pause, str(FIRST_GUESSER + number)))
+        waiting[-1].guess(f"guess{number:05}@example.org")
+
+    def read_answers() -> None:
+        for client in waiting:
+            client.expect(b"a", b"NO [AUTHENTICATIONFAILED]")
+            meter.pause()
+            client.socket.close()
+        waiting.clear()
+
+    meter.repeat(guess, read_answers, KEPT_FAILURES, 0)
+    return meter.count(guess, LOGINS, read_answers)
 
 
 def count_operations(job: Job, totals: Callable[[Running, Thread], Totals]) -> Counts:
@@ -230,6 +265,9 @@ def count_operations(job: Job, totals: Callable[[Running, Thread], Totals]) -> C
             client.log_in(USER)
             rows[f"exchange{suffix}"] = meter.count(client.exchange, EXCHANGES)
             client.hang_up()
+        # Delayed answers share their turns of the loop, so their system calls vary.
+        if totals is instructions:
+            rows["wrong password"] = count_wrong_passwords(proxy, backend, meter)
         meter = Meter(proxy, LOOKUP_THREAD, totals)
         login_process = LoginProcess(proxy.folder / "login", proxy.folder / "auth", meter.pause)
         rows["lookup"] = meter.count(functools.partial(login_process.look_up, USER), EXCHANGES)
@@ -302,8 +340,10 @@ def record(counts: Counts) -> None:
          "The timers of logins do not cancel: on an overloaded machine they add up to half a system call to a login."),
         ("A login is an IMAP session of a known user, from the connection to its end, with a plain backend. TLS is a "
          "full handshake of TLS 1.3 with the client, with P-256 for the group and the certificate. An exchange is a "
-         "command of 30 bytes and an answer of 200. A lookup is a login process's request to auth, and the reply."),
-        ("Callgrind counts the instructions in user space, with epoll and without the sandbox. So the io_uring "
+         "command of 30 bytes and an answer of 200. A lookup is a login process's request to auth, and the reply. "
+         "A wrong password comes from a new address, while the list of failed logins is full."),
+        ("Callgrind counts the instructions in user space, and the atomic operations among them. Those cost more "
+         "with each core that shares their memory. It runs with epoll and without the sandbox, so the io_uring "
          "driver's own code is not in them. strace counts the system calls, and the operations that are submitted to "
          f"io_uring. Bytes are the growth of anonymous memory from {FEW_SESSIONS:,} to {MANY_SESSIONS:,} sessions, "
          "each with its own user, with io_uring."),
@@ -315,12 +355,12 @@ def compare(counts: Counts, reference: Counts, name: str) -> None:
     cells = {key: text(count) for key, count in counts.items()}
     faults = []
     for key, count in counts.items():
-        if not reference.get(key):
+        if key not in reference:
             faults.append(f"{key[0]}, {key[1]}: {name} has no such count")
             continue
-        percent = (count / reference[key] - 1) * 100
-        cells[key] += f" ({percent:+.1f} %)"
-        if percent > LIMIT:
+        if reference[key]:
+            cells[key] += f" ({(count / reference[key] - 1) * 100:+.1f} %)"
+        if count > reference[key] * (1 + LIMIT / 100) + (ATOMICS_NOISE if key[1] == ATOMICS else 0):
             faults.append(f"{key[0]}, {key[1]}: {text(count)}, but {text(reference[key])} in {name}")
     print(f"In brackets is the change against {name}.\n\n{table(cells)}", flush=True)
     if faults:

@@ -93,6 +93,8 @@ class Backend:
         self.unread: dict[socket.socket, bytes] = {}
         # Connections that have logged in.
         self.sessions: set[socket.socket] = set()
+        # The next password is wrong.
+        self.rejects_next = False
 
     def serve_until_readable(self, client: socket.socket, pause: Pause) -> None:
         self.selector.register(client, selectors.EVENT_READ)
@@ -103,6 +105,11 @@ class Backend:
     def serve_until_a_session_ends(self, pause: Pause) -> None:
         before = len(self.sessions)
         while len(self.sessions) == before:
+            self.serve(self.next_ready(), pause)
+
+    def reject_next_login(self, pause: Pause) -> None:
+        self.rejects_next = True
+        while self.rejects_next:
             self.serve(self.next_ready(), pause)
 
     def next_ready(self) -> socket.socket:
@@ -133,6 +140,9 @@ class Backend:
     def answer(self, peer: socket.socket, line: bytes) -> bytes:
         tag, command, *_ = line.split(b" ")
         if command in (b"LOGIN", b"AUTHENTICATE"):
+            if self.rejects_next:
+                self.rejects_next = False
+                return tag + b" NO [AUTHENTICATIONFAILED] Authentication failed.\r\n"
             self.sessions.add(peer)
         return UNTAGGED.get(command, b"") + tag + b" OK done\r\n"
 
@@ -151,20 +161,25 @@ class MailClient:
     """An IMAP connection to Homing. TLS works on buffers, so that each flight waits for the pause too."""
 
     def __init__(self, address: tuple[str, int], context: ssl.SSLContext | None, backend: Backend,
-                 pause: Pause) -> None:
+                 pause: Pause, source: str = "") -> None:
         self.backend = backend
         self.pause = pause
         self.incoming = ssl.MemoryBIO()
         self.outgoing = ssl.MemoryBIO()
         self.tls = context.wrap_bio(self.incoming, self.outgoing, server_hostname="mail.example") if context else None
         pause()
-        self.socket = socket.create_connection(address, TIMEOUT)
+        self.socket = socket.create_connection(address, TIMEOUT, (source, 0))
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.expect(b"*")
 
     def log_in(self, user: str) -> None:
         self.send(f"a LOGIN {user} secret\r\n".encode())
         self.expect(b"a")
+
+    def guess(self, user: str) -> None:
+        """Returns when the backend has rejected the password. Homing may delay its own answer."""
+        self.send(f"a LOGIN {user} wrong\r\n".encode())
+        self.backend.reject_next_login(self.pause)
 
     def exchange(self) -> None:
         self.send(COMMAND)
@@ -185,12 +200,12 @@ class MailClient:
             self.pause()
             self.socket.sendall(self.outgoing.read())
 
-    def expect(self, tag: bytes) -> None:
-        """Reads up to the line with this tag, which must say OK."""
+    def expect(self, tag: bytes, status: bytes = b"OK") -> None:
+        """Reads up to the line with this tag, which must have this status."""
         text = b"\r\n"
         while not (text.endswith(b"\r\n") and b"\r\n" + tag + b" " in text):
             text += self.read()
-        if b"\r\n" + tag + b" OK" not in text:
+        if b"\r\n" + tag + b" " + status not in text:
             raise LoadError(f"Homing answers {text.strip()!r}")
 
     def read(self) -> bytes:

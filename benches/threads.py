@@ -1,0 +1,140 @@
+#!/usr/bin/env python3
+"""`make bench-threads`: a mass login at a proxy with 64 serving cores, and what each of its threads spends on it.
+
+    benches/threads.py [--rounds 5] [--cores 64] [--beside OTHER] [--record]
+
+A host has one ring thread and one thread for the log, however many cores feed them. Their CPU time for a login gives
+the rate at which they would be full. Needs root (ports 143 and 993), two CPUs, and 20,000 descriptors.
+"""
+
+import argparse
+import contextlib
+import dataclasses
+import pathlib
+import re
+import statistics
+import subprocess
+import sys
+import time
+
+import figures
+import lockstep
+import proxy_rig
+from proxy_rig import NET, Running, Target
+
+HEADING = "## Many threads"
+CLIENTS = 8000
+# The measured proxy is in the first.
+RING_NETS = [f"{NET}.1", f"{NET}.5", f"{NET}.6"]
+RING_LISTENER = '\n[[listener]]\ntype = "ring"\naddress = "{address}:9090"\n'
+DRIVERS = ("io_uring", "epoll")
+MAIL_THREAD = re.compile(r"mail-\d+")
+# The threads that all others feed, by the beginning of their names.
+SHARED_THREADS = ("ring", "log")
+# Seconds in which a ring closes, and in which the proxy finishes its work after the last client.
+RING_LIMIT, AFTERMATH = 30, 0.3
+
+
+@dataclasses.dataclass(frozen=True)
+class Round:
+    """Times are microseconds for each login."""
+
+    # Of the CPU time of all mail threads.
+    busiest_share: float
+    busiest_by_median: float
+    mail: float
+    shared: dict[str, float]
+
+
+def cpu_times(pid: int) -> dict[int, float]:
+    """Microseconds by thread ID."""
+    return {int(file.parent.name): int(file.read_text().split()[0]) / 1000
+            for file in pathlib.Path(f"/proc/{pid}/task").glob("*/schedstat")}
+
+
+def start_ring(stack: contextlib.ExitStack, build: Target, cores: int, driver: str) -> Running:
+    members = " ".join(f"{net}.1" for net in RING_NETS)
+    text = f'director_servers = "{members}"\nlogin_plain_networks = "127.0.0.0/8"\n{build.text}{RING_LISTENER}'
+    measured = dataclasses.replace(build, text=f'cores = {cores}\nio_driver = "{driver}"\n{text}')
+    other = dataclasses.replace(build, text=f'io_driver = "epoll"\n{text}', cpus="0")
+    proxy, *_ = [stack.enter_context(Running(target, 0, net))
+                 for target, net in zip((measured, other, other), RING_NETS, strict=True)]
+    deadline = time.monotonic() + RING_LIMIT
+    while not all(f"{net}.1" in (log := proxy.log.read_text()) and "ring is synced" in log for net in RING_NETS[1:]):
+        if time.monotonic() > deadline:
+            sys.exit(f"the ring does not close:\n{proxy.log.read_text()[-2000:]}")
+        time.sleep(0.2)
+    time.sleep(2)
+    return proxy
+
+
+def mass_login(proxy: Running, loadgen: pathlib.Path) -> Round:
+    pid = proxy.process.pid
+    before = cpu_times(pid)
+    done = subprocess.run(["taskset", "-c", "0", loadgen, "run", "--relaxed", f"--target=imap:{proxy.address}:143",
+                           f"--connections={CLIENTS}", f"--users={CLIENTS}", "--storm=0.5", "--hold=0.5",
+                           f"--source={NET}.64.0/22"], capture_output=True, text=True, check=False)
+    if done.returncode != 0:
+        sys.exit(f"the mass login has failed:\n{done.stdout[-2000:]}{done.stderr[-1000:]}")
+    time.sleep(AFTERMATH)
+    names = lockstep.thread_names(pid)
+    used = [(names[tid], (now - before.get(tid, 0)) / CLIENTS) for tid, now in cpu_times(pid).items() if tid in names]
+    if "the output is blocked" in proxy.log.read_text():
+        sys.exit("the proxy has dropped log lines")
+    mail = [micros for name, micros in used if MAIL_THREAD.fullmatch(name)]
+    shared = {prefix: max(micros for name, micros in used if name.startswith(prefix)) for prefix in SHARED_THREADS}
+    return Round(max(mail) / sum(mail), max(mail) / statistics.median(mail), sum(mail), shared)
+
+
+def row(title: str, rounds: list[Round]) -> list[str]:
+    shared = [statistics.median(done.shared[name] for done in rounds) for name in SHARED_THREADS]
+    return [title,
+            f"{statistics.median(done.busiest_share for done in rounds):.1%}".replace("%", " %"),
+            f"{statistics.median(done.busiest_by_median for done in rounds):.1f}",
+            f"{statistics.median(done.mail for done in rounds):.0f} µs",
+            *(f"{micros:.1f} µs, {round(1e6 / micros, -4):,.0f}/s" for micros in shared)]
+
+
+def measure(options: argparse.Namespace) -> str:
+    builds = proxy_rig.builds(options)
+    found: dict[str, list[Round]] = {f"{build.name}, {driver}": [] for driver in DRIVERS for build in builds}
+    for driver in DRIVERS:
+        for build in proxy_rig.turns(builds, options.rounds):
+            with proxy_rig.backends(options.loadgen), contextlib.ExitStack() as stack:
+                done = mass_login(start_ring(stack, build, options.cores, driver), options.loadgen)
+            print(f"{build.name}, {driver}: {done}", file=sys.stderr)
+            found[f"{build.name}, {driver}"].append(done)
+    head = [f"{options.cores} cores", "share of the busiest mail thread", "busiest / median", "all mail threads",
+            "ring thread", "log thread"]
+    return str(figures.table(head, [row(title, rounds) for title, rounds in found.items()]))
+
+
+def write(text: str, rounds: int) -> None:
+    proxy_rig.write(HEADING, [
+        (f"Written by `make bench-threads RECORD=1`, {rounds} rounds. {proxy_rig.about_medians(0)} {CLIENTS:,} new "
+         "users connect within half a second, log in without TLS, and leave. The proxy is one of a ring of three, and "
+         "logs to a file. All its threads share one CPU. The load and the other proxies have the other."),
+        ("Times are CPU time for each login, with its logout. Behind a time is the computed rate of logins that "
+         "would fill that thread. On a host with that many CPUs, batches are larger and caches are colder."),
+    ], text)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--cores", type=int, default=64)
+    parser.add_argument("--record", action="store_true", help="write the table into benches/results.md")
+    proxy_rig.add_programs(parser)
+    options = parser.parse_args()
+    if min(options.rounds, options.cores) < 1:
+        parser.error("--rounds and --cores must be at least 1")
+    if options.record and options.beside:
+        parser.error("--record needs one program")
+    proxy_rig.descriptors()
+    print(text := measure(options))
+    if options.record:
+        write(text, options.rounds)
+
+
+if __name__ == "__main__":
+    main()
