@@ -21,18 +21,16 @@ import figures
 import lockstep
 import proxy_rig
 from proxy_rig import NET, Running, Target
+from proxy_site import RING_LISTENER, RING_NETS, wait_for_lease
 
 HEADING = "## Many threads"
 CLIENTS = 8000
-# The measured proxy is in the first.
-RING_NETS = [f"{NET}.1", f"{NET}.5", f"{NET}.6"]
-RING_LISTENER = '\n[[listener]]\ntype = "ring"\naddress = "{address}:9090"\n'
 DRIVERS = ("io_uring", "epoll")
 MAIL_THREAD = re.compile(r"mail-\d+")
 # The threads that all others feed, by the beginning of their names.
 SHARED_THREADS = ("ring", "log")
-# Seconds in which a ring closes, and in which the proxy finishes its work after the last client.
-RING_LIMIT, AFTERMATH = 30, 0.3
+# Seconds in which the proxy finishes its start, and its work after the last client.
+START_TIME, AFTERMATH = 2, 0.3
 
 
 @dataclasses.dataclass(frozen=True)
@@ -54,17 +52,14 @@ def cpu_times(pid: int) -> dict[int, float]:
 
 def start_ring(stack: contextlib.ExitStack, build: Target, cores: int, driver: str) -> Running:
     members = " ".join(f"{net}.1" for net in RING_NETS)
-    text = f'director_servers = "{members}"\nlogin_plain_networks = "127.0.0.0/8"\n{build.text}{RING_LISTENER}'
+    text = (f'director_servers = "{members}"\ndirector_fencing = true\nlogin_plain_networks = "127.0.0.0/8"\n'
+            f"{build.text}{RING_LISTENER}")
     measured = dataclasses.replace(build, text=f'cores = {cores}\nio_driver = "{driver}"\n{text}')
     other = dataclasses.replace(build, text=f'io_driver = "epoll"\n{text}', cpus="0")
     proxy, *_ = [stack.enter_context(Running(target, 0, net))
                  for target, net in zip((measured, other, other), RING_NETS, strict=True)]
-    deadline = time.monotonic() + RING_LIMIT
-    while not all(f"{net}.1" in (log := proxy.log.read_text()) and "ring is synced" in log for net in RING_NETS[1:]):
-        if time.monotonic() > deadline:
-            sys.exit(f"the ring does not close:\n{proxy.log.read_text()[-2000:]}")
-        time.sleep(0.2)
-    time.sleep(2)
+    wait_for_lease(proxy)
+    time.sleep(START_TIME)
     return proxy
 
 
@@ -112,8 +107,8 @@ def measure(options: argparse.Namespace) -> str:
 def write(text: str, rounds: int) -> None:
     proxy_rig.write(HEADING, [
         (f"Written by `make bench-threads RECORD=1`, {rounds} rounds. {proxy_rig.about_medians(0)} {CLIENTS:,} new "
-         "users connect within half a second, log in without TLS, and leave. The proxy is one of a ring of three, and "
-         "logs to a file. All its threads share one CPU. The load and the other proxies have the other."),
+         "users connect within half a second, log in without TLS, and leave. The proxy is one of a ring of three with "
+         "fencing, and logs to a file. All its threads share one CPU. The load and the other proxies have the other."),
         ("Times are CPU time for each login, with its logout. Behind a time is the computed rate of logins that "
          "would fill that thread. On a host with that many CPUs, batches are larger and caches are colder."),
     ], text)
