@@ -19,12 +19,8 @@ import tempfile
 import textwrap
 
 import figures
-import floor
 import join
-import knobs
-import limits
 import memory
-import rates
 import ring
 import side_by_side as single
 
@@ -139,20 +135,6 @@ def ring_sizes(options):
     return "\n\n".join(tables)
 
 
-def threads_table():
-    criterion("lookup/known_user")
-    criterion("snapshot/load")
-    one, two, apart = (floor.nanoseconds(options_target(), f"lookup/known_user_{name}")
-                       for name in ("1_threads", "2_threads", "2_apart"))
-    load = floor.nanoseconds(options_target(), "snapshot/load_unchanged")
-    head = ["", "one thread", "two threads, each", "two that share nothing, each",
-            "what sharing costs"]
-    rows = [["a lookup among a million users", f"{one:.0f} ns", f"{two:.0f} ns", f"{apart:.0f} ns",
-             f"{two / apart:.2f}"],
-            ["the snapshot, unchanged", f"{load:.1f} ns", "the same: nothing is written", "", ""]]
-    return figures.table(head, rows)
-
-
 def options_target():
     return os.environ.get("CARGO_TARGET_DIR", ROOT / "target")
 
@@ -166,38 +148,14 @@ def parts(options):
     joining = argparse.Namespace(**{**vars(options), **joined})
     return {
         "Beside Dovecot": lambda: director_table(cases()),
-        "p99 by the rate at which logins come": lambda: rates.measure(options),
-        f"epoll or io_uring, {knobs.DRIVER_ROUNDS} rounds": lambda: figures.without(
-            knobs.drivers(options), "epoll, µs", "io_uring, µs"),
         f"{options.new_users:,} new users, 16 x 32": lambda: new_table(new_users(options)),
         f"A ring of {options.directors}, all logins at one of them, {options.rate:,} a second, "
         "summed over the directors": lambda: ring_table(rings()),
         f"Rings of other sizes, {SMALL_RATE:,} logins a second": lambda: ring_sizes(options),
         f"A director joins a ring with {JOINED:,} users, {JOIN_RATE:,} logins a second at a neighbour":
             lambda: join.table(join.measure(joining)),
-        f"Other values of `lookup_batch_delay`, a ring of {options.directors} on one CPU, {options.rate:,} logins a second":
-            lambda: knobs.batch_delay(options, rings()["dovecot"]),
-        "To spin or to sleep": lambda: knobs.spinning(options),
-        "Cores": lambda: knobs.cores(options),
-        f"A busy neighbour, {knobs.RATE:,} logins a second": lambda: knobs.neighbour(options),
-        "Clients that come back": lambda: limits.coming_back(options),
-        "Backlog": lambda: limits.backlog(options),
-        "Connections": lambda: limits.connections(options),
-        "Expiry": lambda: limits.expiry(options),
         "Memory of users": lambda: memory.table(options.binaries, MEMORY_USERS),
-        "Beside the floor": lambda: figures.without(floor_table(cases()), "null relay", "Homing"),
-        "One thread and two": threads_table,
     }
-
-
-def criterion(group):
-    print(f"criterion: {group}", file=sys.stderr)
-    floor.criterion(ROOT, group)
-
-
-def floor_table(results):
-    criterion("work/")
-    return floor.table(results, floor.work(options_target()))
 
 
 def keep(options, results):
@@ -213,7 +171,7 @@ def arguments():
     target = pathlib.Path(options_target())
     parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
     parser.add_argument("--rounds", type=int, default=10)
-    parser.add_argument("--knob-rounds", type=int, default=3, help="runs for each setting tried")
+    parser.add_argument("--knob-rounds", type=int, default=3, help="runs of a join")
     parser.add_argument("--seconds", type=float, default=1.0, help="measured time of one run")
     parser.add_argument("--new-users", type=int, default=2_000_000)
     parser.add_argument("--rate", type=int, default=40_000, help="logins a second into the ring")

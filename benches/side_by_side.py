@@ -177,15 +177,14 @@ def start_relay(name, program, directory, cpu, pause=0):
     return target
 
 
-def start_homing(directory, cpu, homing, more="", cores=1, wrapper=()):
-    """`more`: further settings; `wrapper`: a command that becomes Homing."""
+def start_homing(directory, cpu, homing):
     base = directory / "homing"
     base.mkdir()
     config = base / "homing.toml"
-    config.write_text(more + HOMING.format(dir=base))
+    config.write_text(HOMING.format(dir=base))
     target = Target("homing", base, base / "login", base / "authreply", base / "auth-login")
     output = open(directory / "homing.out", "wb")
-    command = [*wrapper, homing, "run", "--config", str(config), "--cores", str(cores)]
+    command = [homing, "run", "--config", str(config), "--cores", "1"]
     target.start(command, cpu, output)
     return target
 
@@ -203,7 +202,7 @@ def command_of(target, kind, arguments, options, result):
     return command
 
 
-def drive(target, kind, arguments, options, directory, users=USERS):
+def drive(target, kind, arguments, options, directory):
     """One run of the generator. None: the target has no such socket."""
     if target.sockets[kind] is None:
         return None
@@ -216,7 +215,7 @@ def drive(target, kind, arguments, options, directory, users=USERS):
         command += ["--new-users", str(first), "--lookups", str(options.new_users)]
         command += ["--warm-up", "0.2"]
     else:
-        command += ["--users", str(users), "--seconds", str(options.seconds)]
+        command += ["--users", str(USERS), "--seconds", str(options.seconds)]
         command += [] if not target.preloaded else ["--no-preload"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=RUN_LIMIT + 30,
                           **figures.favoured())

@@ -1,6 +1,6 @@
 //! All that Homing does for a login and a relay that looks at nothing does not: the tap on requests,
 //! auth's reply read, MD5, the user table, the answer. As the relay does it, for as many logins as
-//! one read brings: benches/floor.py adds this to what such a relay costs.
+//! one read brings.
 
 use std::ops::Range;
 
