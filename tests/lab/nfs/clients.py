@@ -87,10 +87,9 @@ class User:
             client.result()
 
     def _write(self, server: str, writer: str) -> None:
-        folder = "INBOX" if writer == self.name else f"Shared/{self.name}/INBOX"
         while not self._stop.wait(RECONNECT_PAUSE):
             expected = self.ledger.expected()
-            with contextlib.suppress(*FAILURES), Session(server, writer, folder) as session:
+            with contextlib.suppress(*FAILURES), Session(server, writer, self.name) as session:
                 self.ledger.listed(expected, session.uids())
                 for number in range(1, APPENDS_PER_SESSION + 1):
                     started = time.monotonic()

@@ -28,14 +28,20 @@ def accepted(reply: tuple[str, list[Any]]) -> list[Any]:
 
 
 class Session:
-    """A context manager that logs in and selects a folder. Its end closes the connection without LOGOUT."""
+    """A context manager that logs in and selects the INBOX of `owner`, by default the user's own.
 
-    def __init__(self, server: str, user: str, folder: str = "INBOX") -> None:
-        self._folder = folder
+    Its end closes the connection without LOGOUT.
+    """
+
+    def __init__(self, server: str, user: str, owner: str | None = None) -> None:
+        self._server = server
+        self._owner = owner or user
+        self._is_guest = self._owner != user
+        self._folder = f"Shared/{owner}/INBOX" if self._is_guest else "INBOX"
         self._imap = imaplib.IMAP4(server, timeout=PATIENCE)
         try:
             self._imap.login(user, "secret")
-            accepted(self._imap.select(folder))
+            accepted(self._imap.select(self._folder))
         except FAILURES:
             self.__exit__()
             raise
@@ -68,11 +74,14 @@ class Session:
         """Removes one mail."""
         accepted(self._imap.uid("STORE", str(uid), "+FLAGS", r"(\Deleted)"))
         accepted(self._imap.uid("EXPUNGE", str(uid)))
-        # Dovecot reports a failure of imapc's connection by an untagged NO, before its OK.
-        if (warning := self._imap.response("NO")[1][0]) is not None:
-            raise imaplib.IMAP4.error(f"* NO {warning!r}")
-        # While imapc reconnects, it can also answer OK without having sent the command.
-        if self._folder != "INBOX" and uid in self.uids():
+        if not self._is_guest:
+            return
+        # Around a reconnect, imapc can answer OK without having sent the commands. The guest's own list proves
+        # nothing: it comes from imapc's index, which can lack a mail that was saved during the reconnect.
+        with Session(self._server, self._owner) as owner:
+            is_left = uid in owner.uids()
+            owner.logout()
+        if is_left:
             raise imaplib.IMAP4.error(f"imapc has not expunged UID {uid}")
 
     def read(self, uids: str) -> set[Sighting]:
