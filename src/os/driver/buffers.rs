@@ -77,8 +77,6 @@ pub struct Buffers {
     /// How many were offered, and how many of them the kernel knows of.
     tail: u16,
     published: u16,
-    /// How many of them the kernel has not filled yet.
-    unfilled: u16,
 }
 
 impl Buffers {
@@ -101,7 +99,6 @@ impl Buffers {
             states: vec![State::default(); usize::from(COUNT)].into(),
             tail: 0,
             published: 0,
-            unfilled: 0,
         };
         (0..COUNT).for_each(|buffer| buffers.offer(buffer));
         buffers.publish();
@@ -119,12 +116,11 @@ impl Buffers {
         entry.set_len(PIECE as u32);
         entry.set_bid(buffer);
         self.tail = self.tail.wrapping_add(1);
-        self.unfilled += 1;
     }
 
     /// How many receives are sure to find a buffer.
     pub fn unfilled(&self) -> usize {
-        self.unfilled.into()
+        self.states.iter().filter(|state| !state.full).count()
     }
 
     /// Lets the kernel see what was released.
@@ -146,7 +142,6 @@ impl Buffers {
         state.filled += length;
         state.held += 1;
         state.full = !more;
-        self.unfilled -= u16::from(!more);
         Piece {
             buffer,
             from: from as u16,

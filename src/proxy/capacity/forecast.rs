@@ -32,7 +32,8 @@ pub struct Need {
     pub needed: u64,
     /// The current value of the limit. `None`: this host does not show it.
     pub available: Option<u64>,
-    /// Empty if the limit suffices, and slows nothing. Afterwards the clients take so much of it that the status does not warn yet.
+    /// Empty if the limit suffices, and slows nothing. Afterwards the clients take so much of it that the status does
+    /// not warn yet.
     pub changes: Vec<Change>,
 }
 

@@ -47,7 +47,10 @@ impl UringDriver {
     /// Has the kernel wait for all that want to read. Those that found no buffer come first, and only as many as there
     /// are buffers now: the others would fail again in each turn.
     pub(super) fn receive_all(&mut self) {
-        let served = self.starved.len().min(self.buffers.unfilled());
+        let served = match self.starved.len() {
+            0 => 0,
+            starved => starved.min(self.buffers.unfilled()),
+        };
         for _ in 0..served {
             if let Some(sock) = self
                 .starved
