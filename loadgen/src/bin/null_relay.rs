@@ -4,7 +4,6 @@
 //! `null_relay LISTEN AUTH [SECONDS [PAUSE]]`: listens at one path, relays to the other, ends after a time. With a
 //! pause, in microseconds, it passes requests on once in so long, and replies a little later: the floor of a director
 //! that lets lookups gather.
-//! With -1 it never sleeps, and asks for events all the time.
 
 use std::io::{self, Read, Write};
 use std::os::fd::{AsRawFd, RawFd};
@@ -104,7 +103,6 @@ fn relay(listen: &str, auth: &str, seconds: i32, pause: i32) -> io::Result<()> {
     watch(epoll, listener.as_raw_fd())?;
     let mut events = [libc::epoll_event { events: 0, u64: 0 }; BATCH];
     let (mut sides, mut buffer) = (Sides::new(), vec![0; READ_SIZE]);
-    let wait = if pause < 0 { 0 } else { -1 };
     let mut replies_only = false;
     loop {
         if pause > 0 {
@@ -119,7 +117,7 @@ fn relay(listen: &str, auth: &str, seconds: i32, pause: i32) -> io::Result<()> {
         }
         // SAFETY: `events` has room for as many as given.
         let polled = check(unsafe {
-            libc::epoll_wait(epoll, events.as_mut_ptr(), BATCH as libc::c_int, wait)
+            libc::epoll_wait(epoll, events.as_mut_ptr(), BATCH as libc::c_int, -1)
         });
         let count = match polled {
             // It was stopped, and goes on.

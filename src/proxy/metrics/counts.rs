@@ -22,8 +22,6 @@ use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
 
 /// How a login ended: `result` in metrics.
 pub const RESULTS: [&str; 3] = ["ok", "refused", "failed"];
-/// Why a handshake failed: `reason` in metrics.
-pub const REASONS: [&str; 5] = ["version", "certificate", "no_tls", "other", "closed"];
 /// How a handshake has succeeded: `kind` in metrics.
 const HANDSHAKE_KINDS: [&str; 2] = ["full", "resumed"];
 /// Why a login failed at a backend: `reason` in metrics.
@@ -179,7 +177,7 @@ impl Counts {
         *self.counters().secured.entry(key).or_default() += 1;
     }
 
-    /// TLS with a client has failed, for one of [`REASONS`].
+    /// TLS with a client has failed. `reason` is its label in the metrics.
     pub fn handshake(
         &self,
         protocol: Protocol,
