@@ -78,6 +78,16 @@ fn slow_seeds() {
 }
 
 #[test]
+fn the_sign_of_life_of_a_slow_check_excused_a_later_freeze() {
+    assert_eq!(crate::overlaps::run(1201, None, false).violation, None);
+}
+
+#[test]
+fn users_of_a_dead_backend_waited_for_the_votes_on_a_full_one() {
+    assert_eq!(crate::overlaps::run(481, None, false).violation, None);
+}
+
+#[test]
 fn a_late_weight_that_changed_nothing_undid_the_next_one() {
     let mut world = calm(4);
     let backend = backend_ip(0);

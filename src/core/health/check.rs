@@ -358,7 +358,8 @@ impl Watch {
         self.unconnected = self.unconnected.or(Some(now)).filter(|_| !has_connected);
         match &result {
             Err(failure) => self.count_failure(failure, rhythm, now),
-            Ok(()) if !self.by_share => self.failures_since_sign = None,
+            // A full backend passes a probe now and then. The next failure must not find it without a sign of life.
+            Ok(()) if self.state != State::Down => self.failures_since_sign = None,
             Ok(()) => {}
         }
         self.error = result.err().map(|failure| failure.why);

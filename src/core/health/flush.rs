@@ -78,7 +78,7 @@ impl Health {
         }
     }
 
-    /// Nothing that can last counts: not a failed fence command, the floor, or a tied vote.
+    /// Nothing that can last counts: not a failed fence command, the floor, a tied vote, or a full backend.
     pub(super) fn is_about_to_go_down(
         &self,
         id: BackendId,
@@ -91,9 +91,8 @@ impl Health {
         // A later failure is another one: else some backend of a large tier would always be in doubt.
         let awaits_votes = |(probe, watch): (&Probe, &Watch)| {
             let limit = self.policy.checks[probe.check].rhythm.detection_time();
-            watch
-                .failing
-                .is_some_and(|since| (down_for..limit).contains(&now.since(since)))
+            let is_recent = |since| (down_for..limit).contains(&now.since(since));
+            watch.failing.is_some_and(is_recent) && !self.is_full(*probe, watch)
         };
         match (self.marks.get(id).kind, self.consensus(id, view, now)) {
             (Kind::Falling, _) => !self

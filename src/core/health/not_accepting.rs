@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use super::votes::Insight;
-use super::{Health, Probe, View, Watch};
+use super::{Health, Probe, Verdict, View, Watch};
 use crate::Mono;
 use homing_wire::identity::BackendId;
 
@@ -117,12 +117,22 @@ impl Health {
         self.news += u64::from(self.sees_life(backend) != before);
     }
 
-    /// Whether a greeting is missing here, while this proxy itself sees the backend work.
+    /// Whether a greeting is missing here, while this proxy itself sees the backend work. A slow check keeps its sign of
+    /// life for minutes, so it does not count once another check has gone down without one.
     pub(super) fn sees_life(&self, backend: BackendId) -> bool {
-        self.watches_of(backend).any(|(probe, watch)| {
+        let mut has_sign = false;
+        for (probe, watch) in self.watches_of(backend) {
             let rhythm = self.policy.checks[probe.check].rhythm;
-            watch.may_be_at_limit(rhythm) && watch.has_sign_of_life(rhythm)
-        })
+            if !watch.may_be_at_limit(rhythm) {
+                continue;
+            }
+            if watch.has_sign_of_life(rhythm) {
+                has_sign = true;
+            } else if watch.says() == Verdict::Failed {
+                return false;
+            }
+        }
+        has_sign
     }
 
     /// Whether a check fails only because its backend is full. A witness has no sessions, so any proxy's sign counts.

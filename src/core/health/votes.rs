@@ -29,6 +29,8 @@ struct Peer {
     votes: BTreeMap<BackendId, Verdict>,
     /// Backends that do not greet it, and that it sees work.
     alive: BTreeSet<BackendId>,
+    /// When the proxy last had a backend in `alive`, on any connection. Its vote against the backend withdraws that.
+    last_alive: BTreeMap<BackendId, Mono>,
     /// The protocols of the proxy's sessions at each backend.
     sessions: BTreeMap<BackendId, BTreeSet<String>>,
     /// The backends whose sessions the proxy probes.
@@ -71,6 +73,17 @@ impl Peer {
         self.acts
             .unwrap_or_else(|| votes.any(|vote| *vote != Verdict::Unknown))
     }
+
+    /// A proxy that has just been greeted has seen life too, while the others' last probes have failed. So its last
+    /// sign stands until its own check is down without one.
+    fn renew_signs_of_life(&mut self, now: Mono) {
+        self.last_alive.retain(|backend, _| {
+            let vote = self.votes.get(backend);
+            !matches!(vote, Some(Verdict::Failed | Verdict::NotAccepting))
+        });
+        let alive = self.alive.iter().map(|backend| (*backend, now));
+        self.last_alive.extend(alive);
+    }
 }
 
 /// The votes of all other proxies.
@@ -79,8 +92,6 @@ pub struct Votes {
     peers: BTreeMap<MemberId, Peer>,
     /// What each has said last, on whichever connection.
     default_checks: BTreeMap<MemberId, Vec<DefaultCheck>>,
-    /// When a proxy has last said that it sees a backend work, unless one whose check fails has taken that back.
-    last_alive: BTreeMap<BackendId, Mono>,
 }
 
 /// How many proxies say what.
@@ -112,6 +123,7 @@ impl Votes {
                 *peer = Peer {
                     minor: *minor,
                     has_fence_command: peer.has_fence_command && *minor >= KNOWS_FENCE,
+                    last_alive: std::mem::take(&mut peer.last_alive),
                     ..Peer::default()
                 }
             }
@@ -126,14 +138,7 @@ impl Votes {
                 peer.alive.insert(*backend);
             }
             Line::Alive(backend, _) => {
-                // A proxy that has just been greeted has seen life too, while the others' last probes have failed.
-                let still_fails = matches!(
-                    peer.votes.get(backend),
-                    Some(Verdict::Failed | Verdict::NotAccepting)
-                );
-                if peer.alive.remove(backend) && still_fails {
-                    self.last_alive.remove(backend);
-                }
+                peer.alive.remove(backend);
             }
             Line::Sessions(backend, protocols) => {
                 if peer.votes.contains_key(backend) {
@@ -158,7 +163,7 @@ impl Votes {
                 peer.sessions.remove(backend);
                 peer.votes.remove(backend);
                 peer.alive.remove(backend);
-                self.last_alive.remove(backend);
+                peer.last_alive.remove(backend);
             }
             Line::Ring { joined, neighbours } => {
                 peer.unfit_since = peer.unfit_since.or(Some(now)).filter(|_| !joined);
@@ -176,7 +181,7 @@ impl Votes {
             }
             Line::Beat(_) => {
                 peer.beat = Some(now);
-                (self.last_alive).extend(peer.alive.iter().map(|backend| (*backend, now)));
+                peer.renew_signs_of_life(now);
                 if let Some(checks) = peer.arriving_checks.take() {
                     self.default_checks.insert(from, checks);
                 }
@@ -194,6 +199,7 @@ impl Votes {
         if let Some(peer) = self.peers.get_mut(&from) {
             *peer = Peer {
                 has_fence_command: peer.has_fence_command,
+                last_alive: std::mem::take(&mut peer.last_alive),
                 ..Peer::default()
             };
         }
@@ -275,9 +281,11 @@ impl Votes {
     /// Whether a proxy whose votes count sees a backend work that does not greet it. The word of one that has been
     /// greeted since, or has fallen silent as in an upgrade, lasts for `grace` nanoseconds.
     pub fn any_sees_life(&self, backend: BackendId, grace: u64, now: Mono) -> bool {
+        let peers = self.peers.values();
+        let mut signs = peers.filter_map(|peer| peer.last_alive.get(&backend));
         self.fresh(now)
             .any(|(_, peer)| peer.alive.contains(&backend))
-            || (self.last_alive.get(&backend)).is_some_and(|at| now.since(*at) < grace)
+            || signs.any(|at| now.since(*at) < grace)
     }
 
     /// Whether a proxy whose votes count has sessions at a backend in a protocol that `matters`. An older proxy does not

@@ -14,8 +14,6 @@ const ONE_PROBE: u64 = 42;
 /// The shortest time in which three probes fail.
 const CHECK_GOES_DOWN: u64 = 18;
 const BOOT_TIME: u64 = 300;
-/// For so long the last sign of life of a full backend counts, or moves wait for the votes on one that begins to fail.
-const DOUBT: u64 = 160;
 
 /// Times are in seconds, from the beginning of the case.
 #[derive(Debug)]
@@ -122,19 +120,9 @@ fn clock_starts(case: &Case) -> u64 {
     let end = case.event_ends();
     let delayed = match case.event {
         Event::PowerCut => end + BOOT_TIME,
-        Event::SessionLimit | Event::LoginLimit | Event::Stall
-            if case.is_same_backend
-                && case.outage == Outage::Freeze
-                && end < case.outage_begins =>
-        {
-            case.outage_begins + DOUBT
-        }
         Event::Restart if shares_failure && case.event_lasts >= CHECK_GOES_DOWN => end + BOOT_TIME,
         Event::Restart | Event::Stall if shares_failure || case.is_same_backend => end,
         Event::ProxiesRestart => end,
-        Event::SessionLimit if case.is_armed && !case.is_same_backend => {
-            end + DOUBT - failover_time(case).unwrap_or(0)
-        }
         _ => 0,
     };
     case.outage_begins.max(delayed)

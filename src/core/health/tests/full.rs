@@ -377,3 +377,27 @@ fn only_a_completed_command_excuses_a_close_at_the_login_where_a_session_can_be_
         assert_eq!(world.down(0).is_empty(), stays, "{row:?}");
     }
 }
+
+/// A close at the login fails a probe at once, before a session can show life again.
+#[test]
+fn one_passed_probe_of_a_full_backend_is_followed_by_no_failover() {
+    for proxies in [1, 3] {
+        let mut world = World::new(proxies, 4, &policy());
+        world.run(4);
+        world.fill(2);
+        world.run(SOON);
+        let last = proxies - 1;
+        world.nodes[last].ungreeted.clear();
+        let has_passed = |_: &u64| {
+            world.run_ticks(1);
+            world.nodes[last].health.verdict(ip(2)).0 == Verdict::Unknown
+        };
+        (0..100).find(has_passed).expect("a probe passes");
+        // The session is slow to respond.
+        world.freeze(2);
+        world.run_ticks(RHYTHM.interval / TICK + 2);
+        world.fill(2);
+        world.run(SOON);
+        assert_eq!((world.request_count(), world.down(0)), (1, vec![]));
+    }
+}
