@@ -270,12 +270,12 @@ fn the_ring_works_through_nat_and_its_bytes_are_encrypted() {
     wait_until("a ring", || first.is_in_ring() && second.is_in_ring());
     first.json("add 10.2.0.99");
     assert!(second.json("status").to_string().contains("10.2.0.99"));
-    for bytes in seen {
-        let text = String::from_utf8_lossy(&bytes.lock()).into_owned();
-        assert!(text.contains("STARTTLS\n"), "{text}");
-        for hidden in ["10.2.0.", "HOST\t", "SYNC\t", "example.org", SECRET.trim()] {
-            assert!(!text.contains(hidden), "{hidden} in {text}");
-        }
+    // One link can close a ring of two, so one of the forwarders may have seen nothing.
+    let bytes = seen.map(|bytes| bytes.lock().clone()).concat();
+    let text = String::from_utf8_lossy(&bytes);
+    assert!(text.contains("STARTTLS\n"), "{text}");
+    for hidden in ["10.2.0.", "HOST\t", "SYNC\t", "example.org", SECRET.trim()] {
+        assert!(!text.contains(hidden), "{hidden} in {text}");
     }
 }
 
