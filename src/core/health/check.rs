@@ -237,9 +237,9 @@ impl Watch {
         self.failing.or(self.probed.filter(|_| self.by_share))
     }
 
-    /// Whether the check fails, and is down or has never passed. After a power cut a proxy has no earlier pass.
+    /// Whether the check is down, or fails and has never passed. After a power cut a proxy has no earlier pass.
     pub fn is_out(&self) -> bool {
-        self.in_trouble().is_some() && (self.state == State::Down || self.last_passed.is_none())
+        self.state == State::Down || self.in_trouble().is_some() && self.last_passed.is_none()
     }
 
     /// Whether the check fails at its login or after it, where the backend needs a mail process and its storage.

@@ -25,10 +25,7 @@ type Group = (usize, Vec<u8>);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Discard {
     /// The check fails at too many backends.
-    Shared {
-        /// The check is even down at too many.
-        is_outage: bool,
-    },
+    Shared,
     /// The check may still turn out to fail at too many backends.
     Premature,
 }
@@ -39,7 +36,6 @@ struct SharedFailure {
     /// When the check last failed at too many backends.
     at: Mono,
     is_now: bool,
-    is_outage: bool,
     /// Backends in service that fail the check, or all checks together.
     failing: u32,
     capacity: Capacity,
@@ -52,6 +48,8 @@ struct SharedFailure {
 pub(super) struct SharedFailures {
     checks: BTreeMap<Group, SharedFailure>,
     discarded: BTreeMap<Probe, Discard>,
+    /// The failing checks of a shared outage, as of the last look.
+    in_outage: Vec<Probe>,
 }
 
 /// Backends in service that a check concerns, as it sees them.
@@ -59,7 +57,7 @@ pub(super) struct SharedFailures {
 struct Survey {
     /// The backends that fail the check, and since when.
     failing: BTreeMap<BackendId, Mono>,
-    /// The failing backends at which the check is down, or has never passed.
+    /// The backends at which the check is down, also those that have begun to pass, or fails and has never passed.
     down: BTreeSet<BackendId>,
     /// The backends that do not fail: when the last probe of each began; in order.
     probed: Vec<Option<Mono>>,
@@ -78,12 +76,13 @@ impl Survey {
 impl SharedFailures {
     /// Whether a check must be left out of what is said of a backend.
     pub(super) fn leaves_out(&self, probe: Probe) -> bool {
-        matches!(self.discarded.get(&probe), Some(Discard::Shared { .. }))
+        self.discarded.get(&probe) == Some(&Discard::Shared)
     }
 
     /// Keeps what is known of the checks that a reload has not changed.
     pub(super) fn renumber(&mut self, numbers: &Renumbering) {
         numbers.apply(&mut self.discarded);
+        self.in_outage.clear();
         let old = std::mem::take(&mut self.checks).into_iter();
         let kept =
             old.filter_map(|((check, tag), shared)| Some(((numbers.of(check)?, tag), shared)));
@@ -92,9 +91,7 @@ impl SharedFailures {
 
     /// The checks that are part of a shared outage.
     pub(super) fn in_outage(&self) -> impl Iterator<Item = Probe> {
-        let all = self.discarded.iter();
-        all.filter(|(_, discard)| **discard == Discard::Shared { is_outage: true })
-            .map(|(probe, _)| *probe)
+        self.in_outage.iter().copied()
     }
 
     /// Whether it is too early to say that only this backend fails a check.
@@ -153,12 +150,17 @@ impl Health {
             .values()
             .any(|watch| watch.in_trouble().is_some());
         let mut discarded = BTreeMap::new();
+        self.shared_failures.in_outage.clear();
         if fails || !self.shared_failures.checks.is_empty() {
             let capacities = self.surveyed_capacities(view);
             let seen = self.survey(view);
             self.detect_shared(&capacities, &seen, now);
             discarded = self.probes_to_discard(view, &capacities, &seen);
             self.forget_ended(&discarded);
+            let outages = find_shared(&capacities, &seen, |seen| seen.down.clone());
+            let troubled = self.troubled(view);
+            let in_outage = troubled.filter(|(_, _, group)| outages.contains_key(group));
+            self.shared_failures.in_outage = in_outage.map(|(probe, ..)| probe).collect();
         }
         if self.shared_failures.discarded != discarded {
             self.shared_failures.discarded = discarded;
@@ -257,7 +259,6 @@ impl Health {
         for shared in self.shared_failures.checks.values_mut() {
             shared.is_now = false;
         }
-        let outages = find_shared(capacities, seen, |seen| seen.down.clone());
         let failures = find_shared(capacities, seen, |seen| {
             seen.failing.keys().copied().collect()
         });
@@ -267,7 +268,6 @@ impl Health {
             let mut shared = SharedFailure {
                 at: now,
                 is_now: true,
-                is_outage: outages.contains_key(group),
                 failing: count(failing),
                 capacity: capacities.get(&**tag).copied().unwrap_or_default(),
                 logged: known.is_some_and(|known| known.logged),
@@ -293,35 +293,39 @@ impl Health {
         }
     }
 
+    /// The checks that fail at serving backends, for no known cause. A probe that passes shows that its backend does not
+    /// share a failure.
+    fn troubled(&self, view: &View) -> impl Iterator<Item = (Probe, &Watch, Group)> {
+        self.watches.iter().filter_map(|(&probe, watch)| {
+            watch.in_trouble()?;
+            let backend = view.backends.get(&probe.backend);
+            let backend = backend.filter(|it| PairRole::serves(it.role))?;
+            let has_own_cause = self.has_own_cause(probe, watch, backend, view);
+            (!has_own_cause).then(|| (probe, watch, (probe.check, backend.tag.clone())))
+        })
+    }
+
     fn probes_to_discard(
         &self,
         view: &View,
         capacities: &Capacities<'_>,
         seen: &BTreeMap<Group, Survey>,
     ) -> BTreeMap<Probe, Discard> {
-        let discard = |(&probe, watch): (&Probe, &Watch)| {
-            let backend = view.backends.get(&probe.backend);
-            let backend = backend.filter(|it| PairRole::serves(it.role))?;
-            if self.has_own_cause(probe, watch, backend, view) {
-                return None;
-            }
-            // A probe that passes shows that its backend does not share the failure.
-            watch.in_trouble()?;
-            let group = (probe.check, backend.tag.clone());
+        let discard = |(probe, watch, group): (Probe, &Watch, Group)| {
             let shared = self.shared_failures.checks.get(&group);
-            if let Some(&SharedFailure { is_outage, .. }) = shared.filter(|shared| shared.is_now) {
-                return Some((probe, Discard::Shared { is_outage }));
+            if shared.is_some_and(|shared| shared.is_now) {
+                return Some((probe, Discard::Shared));
             }
             let seen = seen.get(&group)?;
             let since = *seen.failing.get(&probe.backend)?;
             // Anyone who has not been probed since may fail too.
             let unsure = seen.probed.partition_point(|probed| *probed < Some(since));
-            let capacity = capacities.get(&*backend.tag).copied().unwrap_or_default();
+            let capacity = capacities.get(&*group.1).copied().unwrap_or_default();
             let may_be_shared = unsure > 0 && capacity.is_shared(seen.failing.len() + unsure);
             let was_shared = shared.is_some_and(|shared| watch.probed <= Some(shared.at));
             (may_be_shared || was_shared).then_some((probe, Discard::Premature))
         };
-        self.watches.iter().filter_map(discard).collect()
+        self.troubled(view).filter_map(discard).collect()
     }
 
     /// Forgets checks that fail at fewer backends now, when all of these have been probed again.

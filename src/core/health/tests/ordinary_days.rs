@@ -228,6 +228,41 @@ fn a_missed_probe_elsewhere_grants_no_boot_time_and_a_check_that_is_down_does() 
     }
 }
 
+/// The first backend is back so soon that it passes a probe before the check of the second is down.
+#[test]
+fn a_check_that_is_down_and_has_begun_to_pass_grants_the_boot_time() {
+    let mut world = tier(1, 2);
+    let watch = |world: &World, backend| {
+        let mut watches = world.nodes[0].health.watches_of(ip(backend));
+        let (_, watch) = watches.next().unwrap();
+        (watch.state, watch.against)
+    };
+    let run_until = |world: &mut World, backend, expected| {
+        let is_reached = (0..100).any(|_| {
+            world.run_ticks(1);
+            watch(world, backend) == expected
+        });
+        assert!(is_reached, "{expected:?}");
+    };
+    world.fail_by(2, FailureKind::NoGreeting);
+    run_until(&mut world, 2, (State::Up, 1));
+    world.fail_by(1, FailureKind::NoGreeting);
+    run_until(&mut world, 2, (State::Down, 0));
+    world.mend(2);
+    let probe = Probe {
+        backend: ip(2),
+        check: 0,
+    };
+    // A probe that was waiting for its connection passes at once.
+    let now = world.now;
+    let second = world.nodes[0].health.watches.get_mut(&probe).unwrap();
+    second.recheck(now);
+    run_until(&mut world, 2, (State::Down, 1));
+    assert_eq!(watch(&world, 1).0, State::Up);
+    world.assert_untouched_for(280);
+    world.assert_down_after(SOON + 25);
+}
+
 #[test]
 fn after_a_start_one_failed_probe_elsewhere_grants_the_boot_time() {
     let mut world = tier(1, 2);
