@@ -48,14 +48,17 @@ impl Drop for Wait {
 
 /// The task that sleeps for all others. It ends with its executor.
 pub(super) async fn sleep_while_idle() {
+    // The other tasks run first, since nothing is noted before they have.
+    let mut turn = TURN;
     loop {
-        let turn = AWAITED.with_borrow(sleep_until_due);
         Timer::new(turn).await;
+        turn = AWAITED.with_borrow(sleep_until_due);
     }
 }
 
 /// Returns the length of the executor's next turn. An event stays due until its task has run, so none is slept through.
 fn sleep_until_due(all: &Slab<Awaited>) -> Duration {
+    debug_assert!(!all.is_empty(), "the main task has not noted its wait");
     let now = Instant::now();
     let mut longest = LONGEST_SLEEP;
     let mut watched = Vec::new();
