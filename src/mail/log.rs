@@ -196,7 +196,7 @@ impl Event {
     /// code for that. Dovecot then sends the `reason` of `nologin` in the place of its usual text.
     pub fn is_denial_without_code(&self, protocol: Protocol) -> bool {
         /// Each mail server has one of these in its text for a wrong password.
-        const USUAL: [&str; 8] = [
+        const USUAL: [&str; 9] = [
             "fail",
             "invalid",
             "incorrect",
@@ -204,6 +204,7 @@ impl Event {
             "error",
             "unknown",
             "not found",
+            "no such",
             "password",
         ];
         let Event::Refused {
@@ -520,6 +521,7 @@ fn a_reason_of_nologin_is_told_from_the_texts_for_a_wrong_password() {
         (Protocol::ManageSieve, "[AUTH] \"Come back later\"", true),
         (Protocol::Pop3, "[AUTH] Authentication failed.", false),
         (Protocol::Pop3, "[AUTH] Invalid login", false),
+        (Protocol::Pop3, "[AUTH] No such user", false),
         (Protocol::Pop3, "[AUTH] ", false),
         (
             Protocol::ManageSieve,
