@@ -139,7 +139,10 @@ fn rarely_checked() -> Stage {
     let check = format!(
         "[[health_check]]\nprotocol = 'imap'\nport = {BACKEND_PORT}\ninterval = '1 hour'\n"
     );
-    Stage::with_offers(&[OFFER], |site| lone(site).append(&check))
+    let stage = Stage::with_offers(&[OFFER], |site| lone(site).append(&check));
+    // The probe for capabilities is over.
+    stage.homing.wait_said("of 1 backend 0 trust this proxy");
+    stage
 }
 
 #[test]
