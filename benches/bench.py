@@ -8,7 +8,6 @@ Ends with status 1, and leaves the old results, if anything could not be measure
 """
 
 import argparse
-import datetime
 import functools
 import json
 import os
@@ -23,6 +22,7 @@ import join
 import memory
 import ring
 import side_by_side as single
+import sittings
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 RESULTS = ROOT / "benches" / "results.md"
@@ -209,12 +209,8 @@ def main():
     if unknown:
         sys.exit(f"no part {unknown[0]!r}; there are: " + "; ".join(measures))
     page = again(options, measures) if options.part else whole(options, measures)
-    RESULTS.write_text(page)
+    RESULTS.write_text(sittings.with_machines(page))
     print(page)
-
-
-def today():
-    return datetime.datetime.now(datetime.timezone.utc).strftime("%Y-%m-%d")
 
 
 def section(title, text):
@@ -231,7 +227,7 @@ def again(options, measures):
     for title in options.part:
         start = page.index(f"## {title}\n")
         end = page.index("\n## ", start) + 1
-        about = wrapped(f"{today()}, {options.rounds} rounds. Machine: {figures.machine()}.")
+        about = wrapped(f"{options.rounds} rounds. {sittings.origin(page, pathlib.Path(options.homing))}")
         page = page[:start] + section(title, f"{about}\n{measures[title]()}") + page[end:]
     return page
 
@@ -243,12 +239,12 @@ def whole(options, measures):
 These sections are about Homing behind Dovecot's login processes. A case such as 16 x 32 has 16 connections with 32
 lookups in flight on each. The null relay copies bytes and does nothing else.
 
-`make bench` writes from here down to [Measured apart](#measured-apart). {today()}, {options.rounds} rounds of
+`make bench` writes from here down to [Measured apart](#measured-apart). It has {options.rounds} rounds of
 {options.seconds:g} s, all targets of a case in turns in each. Figures are medians; behind them in brackets is
 where the median lies with 95 % confidence (order statistics, from six rounds on). CPU time is that of the
 director's process for each lookup, director and generator on a CPU each.
 
-Machine: {figures.machine()}.
+{sittings.origin(RESULTS.read_text(), pathlib.Path(options.homing))}
 Processes that ran or wanted to: {before:.1f} before, {figures.load():.1f} after;
 with more than two or three the CPUs were shared, and only the ratios say something.
 """)

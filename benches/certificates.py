@@ -252,7 +252,7 @@ def table(found: dict[Folder, Column]) -> str:
     return figures.table(["Homing", *map(str, found), "at most", "reached"], rows)
 
 
-def write(text: str, idle: int) -> None:
+def write(text: str, idle: int, program: pathlib.Path) -> None:
     proxy_rig.write(HEADING, [
         ("Written by `make bench-certificates`. Each proxy has one CPU. The ECDSA P-256 certificates lie in certbot's "
          "folders, and those of RSA-2048 in lego's. Each has three names and an intermediate. "
@@ -267,7 +267,7 @@ def write(text: str, idle: int) -> None:
          "by SNI, so each certificate has its own IP address there. Dovecot has one `local_name` for each. Both get "
          f"{PATIENCE} s and {MEMORY_BOUND / 1e9:.0f} GB. A size is not tried if the one before, scaled up, exceeds "
          "that."),
-    ], text)
+    ], text, program)
 
 
 def main() -> None:
@@ -311,7 +311,7 @@ def main() -> None:
         tables.append(figures.table(["other proxies", START.title, MEMORY.title, "a renewal, by a reload"], rows))
     print(text := "\n\n".join(tables))
     if options.record or options == parser.parse_args([]):
-        write(text, options.idle)
+        write(text, options.idle, options.homing)
     sys.exit(0 if all(is_reached(row, found) for row in ROWS) else 1)
 
 

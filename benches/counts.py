@@ -327,7 +327,7 @@ def recorded() -> Counts:
             for line in lines[1:] for column, cell in zip(lines[0][1:], line[1:], strict=True) if cell}
 
 
-def record(counts: Counts) -> None:
+def record(counts: Counts, program: pathlib.Path) -> None:
     proxy_rig.write(HEADING, [
         ("Written by `make bench-counts RECORD=1`. Without `RECORD` it compares, and fails if a count has grown by "
          f"more than {LIMIT:.0f} %. `HOMING=PROGRAM` measures another build, and `BESIDE=PROGRAM` takes the place of "
@@ -347,7 +347,7 @@ def record(counts: Counts) -> None:
          "driver's own code is not in them. strace counts the system calls, and the operations that are submitted to "
          f"io_uring. Bytes are the growth of anonymous memory from {FEW_SESSIONS:,} to {MANY_SESSIONS:,} sessions, "
          "each with its own user, with io_uring."),
-    ], table({key: text(count) for key, count in counts.items()}))
+    ], table({key: text(count) for key, count in counts.items()}), program)
 
 
 def compare(counts: Counts, reference: Counts, name: str) -> None:
@@ -388,7 +388,7 @@ def main() -> None:
     os.environ["HOMING_ADMIN_SOCKET"] = ""
     counts, *other = measure(programs, tools)
     if options.record:
-        record(counts)
+        record(counts, options.homing)
     if other:
         compare(counts, other[0], str(options.beside))
     else:

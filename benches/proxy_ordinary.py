@@ -1,7 +1,7 @@
 """The case `ordinary` of `make bench-proxy`: the cost of a request that wakes the proxy alone, and of idling.
 
 Under full load one wake-up serves many sessions. Here all proxies share one CPU, and get one request each in a random
-order. Their periodic work counts too.
+order. Their periodic work is measured first, and subtracted from the cost of the requests.
 """
 
 import collections
@@ -30,6 +30,8 @@ ROUND_SECONDS = 3
 TOLERANCE = 1.1
 # Homing sets a session's keep-alives some seconds after the login.
 SETTLE_SECONDS = 12
+# Several intervals of the health checks.
+IDLE_SECONDS = 30
 IDLE = f"an idle second, {SESSIONS} sessions"
 
 
@@ -85,12 +87,17 @@ class Measurement:
 
     @contextlib.contextmanager
     def one_round(self, row: str, count: int) -> Iterator[None]:
+        """Records the cost of each of `count` things, beyond that of idling for as long."""
         pids = {name: proxy.process.pid for name, proxy in self.proxies.items()}
+        began = time.monotonic()
         before = {name: (cpu(pid), wake_ups(pid)) for name, pid in pids.items()}
         yield
+        elapsed = time.monotonic() - began
         for name, (seconds, wakes) in before.items():
-            self.cpu_time[row, name].append((cpu(pids[name]) - seconds) / count * 1e6)
-            self.wakes[row, name].append((wake_ups(pids[name]) - wakes) / count)
+            for found, used in ((self.cpu_time, (cpu(pids[name]) - seconds) * 1e6),
+                                (self.wakes, wake_ups(pids[name]) - wakes)):
+                idling = 0 if row == IDLE else found[IDLE, name][0] * elapsed
+                found[row, name].append((used - idling) / count)
 
     def requests(self, row: Row, do: Callable[[str], Latencies], rounds: int) -> None:
         """The first address of the clients must be that of a backend."""
@@ -108,10 +115,9 @@ class Measurement:
         if (median := statistics.median(seconds)) > ROUND_SECONDS * TOLERANCE:
             sys.exit(f"{row.name}: the machine makes only {count / median:.0f} of {row.rate} requests a second")
 
-    def idle(self, rounds: int) -> None:
-        for _ in range(rounds):
-            with self.one_round(IDLE, ROUND_SECONDS):
-                time.sleep(ROUND_SECONDS)
+    def idle(self) -> None:
+        with self.one_round(IDLE, IDLE_SECONDS):
+            time.sleep(IDLE_SECONDS)
 
 
 def measure(targets: list[Target], rounds: int, program: pathlib.Path) -> Measurement:
@@ -123,9 +129,9 @@ def measure(targets: list[Target], rounds: int, program: pathlib.Path) -> Measur
                 if row.order == "exchanges":
                     do(f"sessions {SESSIONS}")
                     time.sleep(SETTLE_SECONDS)
-                found.requests(row, do, rounds)
                 if row == ROWS[0]:
-                    found.idle(rounds)
+                    found.idle()
+                found.requests(row, do, rounds)
     return found
 
 
@@ -158,9 +164,11 @@ def write(text: str, rounds: int) -> None:
         (f"Written by `make bench-proxy ONLY=ordinary`, {rounds} rounds of {ROUND_SECONDS} s. "
          f"{proxy_rig.about_medians(rounds)} Each proxy gets {COMMAND_RATE} commands a second in {SESSIONS} sessions, "
          f"or {LOGIN_RATE} logins a second. One request is under way at a time, so each wakes its proxy alone. The "
-         "proxies share one CPU and take turns in a random order. Their periodic work counts too, which includes "
-         f"Homing's health checks of {len(BACKENDS)} backends. HAProxy and the {RELAY} relay TCP, and know no users. "
-         "The rest of the method is that of [mail proxies](#mail-proxies)."),
+         f"proxies share one CPU and take turns in a random order. HAProxy and the {RELAY} relay TCP, and know no "
+         "users. The rest of the method is that of [mail proxies](#mail-proxies)."),
+        (f"An idle second is the mean of {IDLE_SECONDS}. It has the periodic work, such as Homing's health checks of "
+         f"{len(BACKENDS)} backends; the other proxies check none. That cost is subtracted from the requests. So a "
+         "second of a proxy costs one idle second, and its requests."),
         ("The second table subtracts a percentile of direct requests to a backend from the same percentile at the "
          "proxy. Both come from histograms of one round. Direct requests have TLS where the clients have it, so a "
          "proxy whose handshake is faster than the backend's can add less than nothing. "

@@ -22,6 +22,7 @@ from collections.abc import Iterator
 from typing import Self
 
 import figures
+import sittings
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 RESULTS = ROOT / "benches" / "results.md"
@@ -266,14 +267,15 @@ def backends(loadgen: pathlib.Path, login_seconds: int = 0) -> Iterator[int]:
             process.terminate()
 
 
-def write(heading: str, paragraphs: list[str], tables: str) -> None:
-    """Replaces this section of benches/results.md, or appends it. The other sections stay as they are."""
-    head, _, rest = RESULTS.read_text().partition(f"\n{heading}\n")
+def write(heading: str, paragraphs: list[str], tables: str, program: pathlib.Path = DIST / "homing") -> None:
+    """Replaces this section of benches/results.md, or appends it. `program` is the one that was measured."""
+    page = RESULTS.read_text()
+    head, _, rest = page.partition(f"\n{heading}\n")
     _, mark, rest = rest.partition("\n## ")
-    paragraphs = [*paragraphs, f"Machine: {figures.machine()}."]
+    paragraphs = [*paragraphs, sittings.origin(page, program)]
     about = "\n\n".join(textwrap.fill(part, 120, break_on_hyphens=False) for part in paragraphs)
     tables = figures.for_the_page(tables).rstrip()
-    RESULTS.write_text(f"{head.rstrip()}\n\n{heading}\n\n{about}\n\n{tables}\n{mark}{rest}")
+    RESULTS.write_text(sittings.with_machines(f"{head.rstrip()}\n\n{heading}\n\n{about}\n\n{tables}\n{mark}{rest}"))
 
 
 def about_medians(rounds: int) -> str:

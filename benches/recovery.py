@@ -16,6 +16,7 @@ import sys
 import figures
 import proxy_rig
 import proxy_targets
+import sittings
 from recovery_failover import DOVECOT, HAPROXY, HOMING, Failover
 from recovery_planned import FrozenIdle, Rack, Weights
 from recovery_rig import CaseFailed, Programs
@@ -62,13 +63,15 @@ def cases(picture: pathlib.Path | None) -> dict[str, list[Case]]:
     }
 
 
-def record(cells: list[str]) -> None:
-    """Replaces the row of results.md that has the same size and case."""
+def record(cells: list[str], program: pathlib.Path) -> None:
+    """Replaces the row of results.md that has the same size and case. Its last cell says what was measured."""
+    page = proxy_rig.RESULTS.read_text()
     start = re.escape(f"| {cells[0]} | {cells[1]} |")
-    text, count = re.subn(rf"(?m)^{start}.*$", f"| {' | '.join(cells)} |", proxy_rig.RESULTS.read_text())
+    row = f"| {' | '.join(cells)} | {sittings.release(program)}, {sittings.current(page)} |"
+    page, count = re.subn(rf"(?m)^{start}.*$", row, page)
     if count != 1:
         raise CaseFailed(f"benches/results.md has {count} rows for this case: it needs one")
-    proxy_rig.RESULTS.write_text(text)
+    proxy_rig.RESULTS.write_text(sittings.with_machines(page))
 
 
 def run(size: str, case: Case, programs: Programs, records: bool) -> list[str]:
@@ -78,7 +81,7 @@ def run(size: str, case: Case, programs: Programs, records: bool) -> list[str]:
         cells = [size, *row.cells.values()]
         print(figures.table(["size", *row.cells], [cells]), end="\n\n", flush=True)
         if records:
-            record(cells)
+            record(cells, programs.homing)
     except subprocess.CalledProcessError as error:
         return [f"{error} {error.stderr}"]
     except (CaseFailed, OSError, subprocess.TimeoutExpired) as error:

@@ -24,6 +24,7 @@ from collections.abc import Callable, Iterator
 import figures
 import proxy_rig
 
+PROGRAM = proxy_rig.RELEASE / "examples/homing_in_memory"
 HEADING = "## A million sessions"
 MEMORY_HEADING = "## Memory of a million sessions"
 # Bytes of the whole process for each of a million sessions with TLS.
@@ -242,7 +243,7 @@ def write_requests(text: str, rounds: int) -> None:
         ("Requests are timed at the client. All but `top` go by HTTP. Idle time is that of the whole process, before "
          "the first refresh of a user. A turn is the CPU time of the mail thread between two waits. A virtual machine "
          "may count the pauses of its host as CPU time."),
-    ], text)
+    ], text, PROGRAM)
 
 
 def write_memory(text: str, handshake: str) -> None:
@@ -253,7 +254,7 @@ def write_memory(text: str, handshake: str) -> None:
         ("Clients and backends are in memory, and take 16 bytes a session. So the kernel's sockets are missing, and so "
          "is what the io_uring or epoll driver keeps for each. [Mail proxies](#mail-proxies) has the slope with real "
          "sockets."),
-    ], text)
+    ], text, PROGRAM)
 
 
 def main() -> None:
@@ -262,7 +263,7 @@ def main() -> None:
     parser.add_argument("--sessions", type=int, default=1_000_000)
     parser.add_argument("--only", choices=["memory", "requests"])
     parser.add_argument("--handshake", choices=HANDSHAKES, default="resumed", help="of the clients in the part memory")
-    parser.add_argument("--program", type=pathlib.Path, default=proxy_rig.RELEASE / "examples/homing_in_memory")
+    parser.add_argument("--program", type=pathlib.Path, default=PROGRAM)
     options = parser.parse_args()
     if options.rounds < 1 or options.sessions < 1000 * (1 if options.only == "memory" else options.rounds):
         parser.error("--rounds must be at least 1, and each round needs 1,000 --sessions")

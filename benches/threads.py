@@ -104,14 +104,14 @@ def measure(options: argparse.Namespace) -> str:
     return str(figures.table(head, [row(title, rounds) for title, rounds in found.items()]))
 
 
-def write(text: str, rounds: int) -> None:
+def write(text: str, rounds: int, program: pathlib.Path) -> None:
     proxy_rig.write(HEADING, [
         (f"Written by `make bench-threads RECORD=1`, {rounds} rounds. {proxy_rig.about_medians(0)} {CLIENTS:,} new "
          "users connect within half a second, log in without TLS, and leave. The proxy is one of a ring of three with "
          "fencing, and logs to a file. All its threads share one CPU. The load and the other proxies have the other."),
         ("Times are CPU time for each login, with its logout. Behind a time is the computed rate of logins that "
          "would fill that thread. On a host with that many CPUs, batches are larger and caches are colder."),
-    ], text)
+    ], text, program)
 
 
 def main() -> None:
@@ -128,7 +128,7 @@ def main() -> None:
     proxy_rig.descriptors()
     print(text := measure(options))
     if options.record:
-        write(text, options.rounds)
+        write(text, options.rounds, options.homing)
 
 
 if __name__ == "__main__":
