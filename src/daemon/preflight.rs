@@ -133,7 +133,7 @@ pub fn check(settings: &Config) -> Result<Vec<String>, Refused> {
     Ok(too_few.into_iter().chain(absent).collect())
 }
 
-/// Whether a memory cap has room for the mail threads of all serving cores.
+/// Whether memory and descriptors have room for the mail threads of all serving cores.
 ///
 /// # Errors
 /// Says how many cores fit.

@@ -512,7 +512,7 @@ declare_settings! {
     group: Option<String> = "", Restart;
 
     /// Cores that serve logins. 0: every CPU that the process may use, but no more than its CPU quota, and no
-    /// more than fit its memory limit.
+    /// more than fit its limits on memory and descriptors.
     cores: Option<usize> = "0", Restart, range(0, 1024);
 
     /// Maximum number of connections from Dovecot's processes, over all their listeners. Each needs two file

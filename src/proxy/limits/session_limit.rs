@@ -89,20 +89,34 @@ pub struct ProcessLimits {
     pub cpus: usize,
 }
 
-/// The serving cores would leave no memory for clients. The kernel would kill the process without a word.
+/// The serving cores would leave no room for clients. `fitting` is the number of cores that the limits have room for.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "{cores} serving cores need {} MiB of memory, and the cap is {} MiB: set cores = {fitting}, or raise MemoryMax= or \
-     LimitDATA= in the systemd unit, or the container's memory limit",
-    .needed >> 20,
-    .cap >> 20
-)]
-pub struct TooManyCores {
-    cores: usize,
-    needed: u64,
-    cap: u64,
-    /// The number of cores that the cap has room for.
-    fitting: usize,
+#[allow(missing_docs, reason = "each message says it")]
+pub enum TooManyCores {
+    /// The kernel would kill the process without a word.
+    #[error(
+        "{cores} serving cores need {} MiB of memory, and the cap is {} MiB: set cores = {fitting}, or raise MemoryMax= \
+         or LimitDATA= in the systemd unit, or the container's memory limit",
+        .needed >> 20,
+        .cap >> 20
+    )]
+    Memory {
+        cores: usize,
+        needed: u64,
+        cap: u64,
+        fitting: usize,
+    },
+    /// The proxy would reject every client.
+    #[error(
+        "with {cores} serving cores the proxy needs {needed} descriptors, and two more for each mail client, but the \
+         limit is {limit}: set cores = {fitting}, or raise LimitNOFILE= in the systemd unit, or ulimit -Hn"
+    )]
+    Descriptors {
+        cores: usize,
+        needed: u64,
+        limit: u64,
+        fitting: usize,
+    },
 }
 
 impl ProcessLimits {
@@ -116,37 +130,39 @@ impl ProcessLimits {
         }
     }
 
-    /// The number of serving cores: the setting, or by default one for each CPU, as far as a memory cap has room for
-    /// their mail threads.
+    /// The number of serving cores: the setting, or by default one for each CPU, as far as memory and descriptors have
+    /// room for their mail threads.
     pub fn cores(&self, settings: &Config) -> usize {
         match settings.cores {
             Some(cores) => cores,
-            None if serves_mail(settings) => self.cpus.min(self.fitting_cores()),
+            None if serves_mail(settings) => self.cpus.min(self.fitting_cores(settings)),
             None => self.cpus,
         }
     }
 
-    /// The number of cores that leaves each mail thread [`CORE_BUFFERS`] of the cap.
-    fn fitting_cores(&self) -> usize {
+    /// The number of cores that leaves each mail thread [`CORE_BUFFERS`] of the cap, and the mail clients half of the
+    /// descriptors.
+    fn fitting_cores(&self, settings: &Config) -> usize {
         let usable = (self.memory_cap - self.memory_cap / 16).saturating_sub(BASE_MEMORY);
-        let cores = (usable / (CORE_MEMORY + CORE_BUFFERS)).max(BASE_CORES);
-        usize::try_from(cores).unwrap_or(usize::MAX)
+        let by_memory = usable / (CORE_MEMORY + CORE_BUFFERS);
+        let free = self
+            .descriptors
+            .saturating_sub(of_login_processes(settings));
+        let by_descriptors = (LEAST_RESERVE.max(free / 2) - BASE_DESCRIPTORS) / of_core(settings);
+        usize::try_from(by_memory.min(by_descriptors).max(BASE_CORES)).unwrap_or(usize::MAX)
     }
 
     /// Descriptors that the process needs in addition to those of connections.
     pub fn descriptor_reserve(&self, settings: &Config) -> u64 {
-        let (cores, listeners) = (self.cores(settings) as u64, settings.listeners.len() as u64);
-        LEAST_RESERVE.max(BASE_DESCRIPTORS + cores * (CORE_DESCRIPTORS + listeners))
+        LEAST_RESERVE.max(BASE_DESCRIPTORS + self.cores(settings) as u64 * of_core(settings))
     }
 
     /// Descriptors for this many mail clients, beside `client_limit` connections of login processes, if any come. Each
     /// needs a descriptor and another one to its backend.
     pub(crate) fn descriptors_for(&self, clients: u64, settings: &Config) -> u64 {
-        let logins = match serves_only_mail(settings) {
-            true => 0,
-            false => u64::from(settings.client_limit),
-        };
-        DESCRIPTORS_PER_CONNECTION * (clients + logins) + self.descriptor_reserve(settings)
+        DESCRIPTORS_PER_CONNECTION * clients
+            + of_login_processes(settings)
+            + self.descriptor_reserve(settings)
     }
 
     /// Bytes of a cap that the serving cores take in addition to the program itself.
@@ -155,21 +171,43 @@ impl ProcessLimits {
         cores.saturating_sub(BASE_CORES) * CORE_MEMORY
     }
 
-    /// Whether the cap has room for the mail threads of all serving cores.
+    /// Whether memory and descriptors have room for the mail threads of all serving cores.
     ///
     /// # Errors
     /// Names both remedies.
     pub fn check_cores(&self, settings: &Config) -> Result<(), TooManyCores> {
+        let (cores, fitting) = (self.cores(settings), self.fitting_cores(settings));
         let of_cores = self.memory_of_cores(settings);
-        if of_cores == 0 || of_cores + BASE_MEMORY <= self.memory_cap {
-            return Ok(());
+        if of_cores > 0 && of_cores + BASE_MEMORY > self.memory_cap {
+            return Err(TooManyCores::Memory {
+                cores,
+                needed: of_cores + BASE_MEMORY,
+                cap: self.memory_cap,
+                fitting,
+            });
         }
-        Err(TooManyCores {
-            cores: self.cores(settings),
-            needed: of_cores + BASE_MEMORY,
-            cap: self.memory_cap,
-            fitting: self.fitting_cores(),
-        })
+        if cores > fitting && self.descriptors_for(1, settings) > self.descriptors {
+            return Err(TooManyCores::Descriptors {
+                cores,
+                needed: self.descriptors_for(0, settings),
+                limit: self.descriptors,
+                fitting,
+            });
+        }
+        Ok(())
+    }
+}
+
+/// Descriptors of each serving core.
+fn of_core(settings: &Config) -> u64 {
+    CORE_DESCRIPTORS + settings.listeners.len() as u64
+}
+
+/// Descriptors for `client_limit` connections of Dovecot's login processes, if any come.
+fn of_login_processes(settings: &Config) -> u64 {
+    match serves_only_mail(settings) {
+        true => 0,
+        false => DESCRIPTORS_PER_CONNECTION * u64::from(settings.client_limit),
     }
 }
 
@@ -269,7 +307,7 @@ mod tests {
     fn the_default_cores_leave_each_thread_room_for_a_wide_session() {
         for mebibytes in [64, 128, 256, 1024, 2048] {
             let host = large_host(mebibytes << 20);
-            let cores = host.fitting_cores();
+            let cores = host.fitting_cores(&Config::default());
             let settings = Config {
                 cores: Some(cores),
                 ..Config::default()
@@ -280,7 +318,7 @@ mod tests {
             budget.resize(limit.most / cores, limit.buffers(limit.most) / cores);
             assert!(budget.may_widen(), "{cores} cores in {mebibytes} MiB");
         }
-        assert_eq!(large_host(256 << 20).fitting_cores(), 20);
+        assert_eq!(large_host(256 << 20).fitting_cores(&Config::default()), 20);
     }
 
     #[test]

@@ -55,27 +55,43 @@ fn a_full_proxy_with_many_cores_rejects_clients_and_answers_commands() {
 }
 
 #[test]
-fn cores_that_exceed_a_memory_cap_fail_the_check_and_the_start() {
+fn cores_that_leave_no_room_for_clients_fail_the_check_and_the_start() {
     let site = lone(ground().site).set("cores", "64");
     site.write();
-    for words in [&["check", "--can-start"][..], &["run"]] {
-        let mut command = Command::new("prlimit");
-        command.args(["--data=134217728", PROGRAM]).args(words);
-        command.arg("-c").arg(site.path("homing.toml"));
-        let (status, out, error) = run(command);
-        let remedy = "64 serving cores need 202 MiB of memory, and the cap is 128 MiB: set cores = 9, or raise MemoryMax=";
-        assert!(status != 0 && error.contains(remedy), "{out}{error}");
+    for (limit, remedy) in [
+        (
+            "--data=134217728",
+            "64 serving cores need 202 MiB of memory, and the cap is 128 MiB: set cores = 9, or raise MemoryMax=",
+        ),
+        (
+            "--nofile=1400",
+            "but the limit is 1400: set cores = 15, or raise LimitNOFILE=",
+        ),
+    ] {
+        for words in [&["check", "--can-start"][..], &["run"]] {
+            let mut command = Command::new("prlimit");
+            command.args([limit, PROGRAM]).args(words);
+            command.arg("-c").arg(site.path("homing.toml"));
+            let (status, out, error) = run(command);
+            assert!(status != 0 && error.contains(remedy), "{out}{error}");
+        }
     }
 }
 
 #[test]
-fn the_default_number_of_cores_fits_a_memory_cap() {
+fn the_default_number_of_cores_fits_memory_and_descriptors() {
     let site = lone(ground().site).set("cores", "0");
     site.write();
     let settings = homing::settings::load(&site.config()).unwrap().settings;
-    for (memory_cap, cores) in [(16 << 20, 2), (128 << 20, 9), (1 << 30, 48), (u64::MAX, 48)] {
+    for (memory_cap, descriptors, cores) in [
+        (16 << 20, u64::MAX, 2),
+        (128 << 20, u64::MAX, 9),
+        (1 << 30, u64::MAX, 48),
+        (u64::MAX, 1024, 5),
+        (u64::MAX, 4096, 48),
+    ] {
         let limits = ProcessLimits {
-            descriptors: u64::MAX,
+            descriptors,
             machine_memory: 256 << 30,
             memory_cap,
             cpus: 48,
