@@ -20,8 +20,8 @@ use homing_os::spread::{Load, place};
 type Accepted = (OwnedFd, Served, Mono);
 
 /// LMTP clients are served by few threads, since each thread has its own idle connections to the backends. One more
-/// thread serves them for each so many.
-const LMTP_CLIENTS_OF_THREAD: usize = 64;
+/// thread serves them for each so many: at 50 ms a delivery they would keep most of a core busy.
+const LMTP_CLIENTS_OF_THREAD: usize = 256;
 const LEAST_LMTP_THREADS: usize = 2;
 
 struct Member {
