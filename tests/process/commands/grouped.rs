@@ -330,6 +330,8 @@ pub(super) mod interop {
         let rebalance = begin_order(&runner.site, &["backend", "rebalance", "--within", "1h"]);
         let running = format!("A rebalance is running at proxy {}", tier.proxy_ip(1));
         wait_until("the other proxy shows it", || status().contains(&running));
+        let (_, proxies) = order(&tier.proxies[0].site, &["proxy", "list", "--json"]);
+        assert!(proxies.contains("rebalance_backends_left"), "{proxies}");
         runner.stop();
         let ended = rebalance.join().unwrap();
         let error = String::from_utf8_lossy(&ended.stderr);
