@@ -1,0 +1,1 @@
+"""What several labs share (docs/testing.md). No judge belongs here: each lab decides alone what is harm."""
