@@ -21,6 +21,7 @@ import figures
 import proxy_rig
 
 sys.path.insert(0, str(proxy_rig.ROOT / "tests/lab/guests"))
+sys.path.append(str(proxy_rig.ROOT / "tests/lab"))
 
 from guest import PATIENCE, Guest, GuestError, Machine, isolate, wait_until
 from initramfs import System

@@ -7,14 +7,15 @@ import os
 import socket
 import subprocess
 import sys
-import time
-from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
 import initramfs
 from initramfs import UNPACKED, System
+from parts import namespaces, qemu
+from parts.ports import accepts
+from parts.waiting import Wait
 
 HOST, GUEST = "10.9.0.1", "10.9.0.2"
 NETWORK = "10.9.0.0/24"
@@ -35,42 +36,23 @@ MACHINES = {
     "amd64": (f"qemu-system-x86_64 {KVM} -cpu max", "ttyS0"),
     "arm64": ("qemu-system-aarch64 -machine virt -cpu neoverse-n1", "ttyAMA0"),
 }
-# Without no_timer_check a busy host fails the boot.
-# Without norandmaps each new process has its libraries elsewhere, and qemu translates their code again.
 # Without tsc=reliable the kernel reads its time from an emulated HPET, which is slow.
-KERNEL_OPTIONS = "quiet panic=-1 no_timer_check mitigations=off norandmaps tsc=reliable"
+KERNEL_OPTIONS = f"tsc=reliable ADDRESS={GUEST} SHELL_PORT={SHELL_PORT}"
 
 
 class GuestError(Exception):
     """A command in the guest has failed, or something did not happen in time."""
 
 
-def wait_until(what: str, condition: Callable[[], bool], patience: float = PATIENCE) -> None:
-    deadline = time.monotonic() + patience
-    while not condition():
-        if time.monotonic() > deadline:
-            raise GuestError(f"waited {patience:.0f} s in vain until {what}")
-        time.sleep(0.5)
-
-
-def accepts(address: str, port: int) -> bool:
-    try:
-        socket.create_connection((address, port), timeout=1).close()
-    except OSError:
-        return False
-    return True
+wait_until = Wait(PATIENCE, 0.5, GuestError).until
 
 
 def isolate() -> None:
     """Runs this script once more in namespaces of its own, with the cable. All that it starts ends with it."""
-    if os.geteuid() != 0:
-        sys.exit(f"{sys.argv[0]} needs root, for its namespaces")
-    if os.environ.get("HOMING_GUESTS_INSIDE") != "1":
-        unshare = ["unshare", "--net", "--pid", "--fork", "--mount-proc", "--kill-child"]
-        os.execvpe(unshare[0], [*unshare, sys.executable, *sys.argv], {**os.environ, "HOMING_GUESTS_INSIDE": "1"})
+    namespaces.enter()
     for command in ("link set lo up", f"tuntap add {TAP} mode tap", f"address add {HOST}/24 dev {TAP}",
                     f"link set {TAP} up"):
-        subprocess.run(["ip", *command.split()], check=True)
+        namespaces.ip(*command.split())
 
 
 @dataclass(frozen=True)
@@ -98,13 +80,11 @@ class Guest:
             sys.exit(f"{machine.system} is missing: run tests/lab/guests/setup.sh {machine.system}")
         self.console = directory / "console"
         emulator, console = MACHINES[machine.system.architecture]
+        archive = initramfs.build(machine.system, programs, directory)
         self._command = [
-            *f"{EMULATOR}/usr/bin/{emulator} -nodefaults -display none -no-reboot".split(),
-            *("-L", f"{EMULATOR}/usr/share/qemu", "-L", f"{EMULATOR}/usr/share/seabios"),
+            *f"{EMULATOR}/usr/bin/{emulator}".split(),
+            *qemu.boot_options(EMULATOR, machine.system.kernel(), archive, f"console={console} {KERNEL_OPTIONS}"),
             *("-accel", machine.accelerator(), "-smp", str(machine.cpus), "-m", str(machine.megabytes)),
-            *("-kernel", str(machine.system.kernel())),
-            *("-initrd", str(initramfs.build(machine.system, programs, directory))),
-            *("-append", f"console={console} {KERNEL_OPTIONS} ADDRESS={GUEST} SHELL_PORT={SHELL_PORT}"),
             *("-serial", "stdio", "-netdev", f"tap,id=host,ifname={TAP},script=no,downscript=no"),
             *("-device", "virtio-net-pci,netdev=host,romfile="),
         ]

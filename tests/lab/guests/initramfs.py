@@ -1,11 +1,11 @@
 """A guest's system: a kernel of Debian, BusyBox, and the programs that are tested."""
 
 import lzma
-import re
-import shutil
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path
+
+from parts.qemu import add_accounts, add_host_libraries, copy, pack
 
 # Where setup.sh unpacks Debian's packages.
 UNPACKED = Path("/var/cache/homing/guests")
@@ -32,11 +32,6 @@ class System:
         return self.files("boot/vmlinuz-*")[0]
 
 
-def copy(source: Path, target: Path) -> None:
-    target.parent.mkdir(parents=True, exist_ok=True)
-    shutil.copy(source, target)
-
-
 def add_modules(root: Path, system: System) -> None:
     directory = root / "lib/modules" / system.kernel().name.removeprefix("vmlinuz-")
     directory.mkdir(parents=True)
@@ -50,9 +45,7 @@ def add_modules(root: Path, system: System) -> None:
 def add_libraries(root: Path, system: System, programs: list[Path]) -> None:
     """Programs for amd64 were linked with this machine's libraries, and the others with those of the system."""
     if system.architecture == "amd64":
-        listed = subprocess.run(["ldd", *programs], capture_output=True, text=True, check=True).stdout
-        for library in set(re.findall(r"/(\S+) \(0x", listed)):
-            copy(Path("/", library), root / library)
+        add_host_libraries(root, programs)
     else:
         for library in system.files("lib/*-linux-gnu/*.so.*"):
             copy(library, root / "lib" / library.name)
@@ -60,7 +53,7 @@ def add_libraries(root: Path, system: System, programs: list[Path]) -> None:
 
 def build(system: System, programs: list[Path], directory: Path) -> Path:
     """Writes the initramfs into this directory. The programs are in its /bin."""
-    root, archive = directory / "root", directory / "initramfs"
+    root = directory / "root"
     for name in ("bin", "dev", "etc", "proc", "run", "sys", "tmp", "var/tmp"):
         (root / name).mkdir(parents=True)
     for program in [*system.files("bin/busybox"), *programs]:
@@ -68,16 +61,7 @@ def build(system: System, programs: list[Path], directory: Path) -> Path:
     (root / "bin/sh").symlink_to("busybox")
     add_modules(root, system)
     add_libraries(root, system, programs)
-    (root / "etc/passwd").write_text("".join(f"{name}:x:{uid}:{uid}::/:/bin/sh\n" for name, uid in USERS.items()))
-    (root / "etc/group").write_text("".join(f"{name}:x:{gid}:\n" for name, gid in USERS.items()))
-    copy(Path(__file__).with_name("init.sh"), root / "init")
+    add_accounts(root, USERS)
     subprocess.run(["chmod", "-R", "a+rX", root], check=True)
-    (root / "init").chmod(0o755)
-
-    names = "".join(f"{path.relative_to(root)}\n" for path in sorted(root.rglob("*")))
     (busybox,) = System("bookworm").files("bin/busybox")
-    with archive.open("wb") as output:
-        subprocess.run([str(busybox), "cpio", "-o", "-H", "newc"], input=names.encode(), stdout=output,
-                       stderr=subprocess.DEVNULL, cwd=root, check=True)
-    shutil.rmtree(root)
-    return archive
+    return pack(root, Path(__file__).with_name("init.sh"), busybox)

@@ -25,8 +25,12 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from guest import GUEST, NETWORK, PATIENCE, TAP, Guest, Machine, accepts, isolate, wait_until
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+
+from guest import GUEST, NETWORK, PATIENCE, TAP, Guest, Machine, isolate, wait_until
 from initramfs import System
+from parts.namespaces import ip
+from parts.ports import accepts
 from proxy import GROUP, Proxy
 
 HERE = Path(__file__).resolve().parent
@@ -76,7 +80,7 @@ PLATFORMS = {
 def start_dovecot(directory: Path) -> None:
     """One Dovecot is both backends. It offers STARTTLS, as a stock one does."""
     for address in BACKENDS:
-        subprocess.run(["ip", "address", "add", f"{address}/24", "dev", TAP], check=True)
+        ip("address", "add", f"{address}/24", "dev", TAP)
     certificate = "req -x509 -nodes -subj /CN=backend -newkey rsa:2048 -keyout key.pem -out cert.pem"
     subprocess.run(["openssl", *certificate.split()], cwd=directory, check=True, capture_output=True)
     (directory / "mail").mkdir()

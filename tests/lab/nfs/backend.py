@@ -11,15 +11,16 @@ from pathlib import Path
 import host
 import manual
 from initramfs import Image
-from waiting import PATIENCE, Void, wait_until
+from parts import qemu
+from parts.namespaces import ip
+from parts.ports import accepts
+from parts.waiting import Void
+from patience import PATIENCE, wait_until
 
 # A shell in the guest. Only the test's network namespace reaches it.
 SHELL_PORT = 2323
 # Linux tries an NFS 4 lock again after 30 s at most.
 SECONDS_TO_END = 35
-# Without no_timer_check a busy host fails the boot.
-# Without norandmaps each new process has its libraries elsewhere, and qemu translates their code again.
-KERNEL_OPTIONS = "console=ttyS0 quiet panic=-1 no_timer_check mitigations=off norandmaps"
 
 
 class Backend:
@@ -34,8 +35,8 @@ class Backend:
         self._console.touch()
         self._qemu: subprocess.Popen[bytes] | None = None
         for bridge in (host.MAIL_BRIDGE, host.STORAGE_BRIDGE):
-            host.ip("tuntap", "add", self._tap(bridge), "mode", "tap")
-            host.ip("link", "set", self._tap(bridge), "master", bridge, "up")
+            ip("tuntap", "add", self._tap(bridge), "mode", "tap")
+            ip("link", "set", self._tap(bridge), "master", bridge, "up")
 
     def _tap(self, bridge: str) -> str:
         return f"{bridge}{self._number}"
@@ -46,15 +47,12 @@ class Backend:
 
     def power_on(self) -> None:
         """Returns at once. `wait_for_dovecot` waits for the end of the boot."""
-        variables = (
-            f"NAME=backend{self._number} MAIL_ADDRESS={self.address} GATEWAY={host.GATEWAY} "
+        kernel_options = (
+            f"console=ttyS0 NAME=backend{self._number} MAIL_ADDRESS={self.address} GATEWAY={host.GATEWAY} "
             f"STORAGE_ADDRESS={self._storage_address} SHELL_PORT={SHELL_PORT}"
         )
         command = [f"{host.UNPACKED}/usr/bin/qemu-system-x86_64", "-accel", "tcg", "-m", "512"]
-        command += ["-nodefaults", "-display", "none", "-no-reboot"]
-        command += ["-L", f"{host.UNPACKED}/usr/share/qemu", "-L", f"{host.UNPACKED}/usr/share/seabios"]
-        command += ["-kernel", str(self._image.kernel), "-initrd", str(self._image.initramfs)]
-        command += ["-append", f"{KERNEL_OPTIONS} {variables}"]
+        command += qemu.boot_options(host.UNPACKED, self._image.kernel, self._image.initramfs, kernel_options)
         command += ["-chardev", f"file,id=console,path={self._console},append=on", "-serial", "chardev:console"]
         for index, bridge in enumerate((host.MAIL_BRIDGE, host.STORAGE_BRIDGE)):
             mac = f"52:54:00:00:0{index}:{int(self._number):02x}"
@@ -64,7 +62,7 @@ class Backend:
 
     def wait_for_dovecot(self) -> None:
         """Returns when Dovecot answers. Raises Void if the machine goes off instead."""
-        wait_until(f"{self.address} has booted", lambda: not self.is_on() or host.accepts(self.address, 143))
+        wait_until(f"{self.address} has booted", lambda: not self.is_on() or accepts(self.address, 143))
         if not self.is_on():
             raise Void(f"{self.address} went off during its boot; see {self._console}")
         imaplib.IMAP4(self.address, timeout=PATIENCE).logout()
@@ -89,11 +87,11 @@ class Backend:
 
     def cut(self) -> None:
         """Drops all packets between the backend and the proxies. It still reaches its storage."""
-        host.ip("link", "set", self._tap(host.MAIL_BRIDGE), "nomaster")
+        ip("link", "set", self._tap(host.MAIL_BRIDGE), "nomaster")
 
     def reconnect(self) -> None:
         """Ends a cut."""
-        host.ip("link", "set", self._tap(host.MAIL_BRIDGE), "master", host.MAIL_BRIDGE)
+        ip("link", "set", self._tap(host.MAIL_BRIDGE), "master", host.MAIL_BRIDGE)
 
     def shell(self, command: str) -> str:
         """Runs a command in the guest, and returns its output."""

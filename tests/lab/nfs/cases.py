@@ -11,8 +11,8 @@ from clients import STORAGES, Storage, User, stop_load
 from events import Tier
 from judge import Judge, Verdict
 from mail_session import Session
+from parts.waiting import Void
 from proxies import Ring
-from waiting import Void
 
 CONTROL = "control"
 # These run only when they are named, since they can fail whatever Homing does. benches/nfs.md has their results.

@@ -10,8 +10,9 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
 
 from ledger import Ledger
-from mail_session import FAILURES, Session, message
-from waiting import PATIENCE
+from mail_session import Session
+from parts.mail_clients import CLIENT_ERRORS, message
+from patience import PATIENCE
 
 # Seconds between two mails of a client. The slower a backend, the longer the pause, so that no queue builds up there.
 SHORTEST_PAUSE = 0.3
@@ -89,7 +90,7 @@ class User:
     def _write(self, server: str, writer: str) -> None:
         while not self._stop.wait(RECONNECT_PAUSE):
             expected = self.ledger.expected()
-            with contextlib.suppress(*FAILURES), Session(server, writer, self.name) as session:
+            with contextlib.suppress(*CLIENT_ERRORS), Session(server, writer, self.name) as session:
                 self.ledger.listed(expected, session.uids())
                 for number in range(1, APPENDS_PER_SESSION + 1):
                     started = time.monotonic()
@@ -114,7 +115,7 @@ class User:
 
     def _idle(self, server: str) -> None:
         while not self._stop.wait(RECONNECT_PAUSE):
-            with contextlib.suppress(*FAILURES), Session(server, self.name) as session:
+            with contextlib.suppress(*CLIENT_ERRORS), Session(server, self.name) as session:
                 session.begin_idle()
                 self.is_idling = True
                 session.idle(self._stop)

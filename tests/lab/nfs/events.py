@@ -8,9 +8,11 @@ from contextlib import ExitStack, contextmanager
 import manual
 from backend import Backend
 from clients import User, stop_load
-from mail_session import FAILURES, Session
+from mail_session import Session
+from parts.mail_clients import CLIENT_ERRORS
+from parts.waiting import Void
+from patience import wait_until
 from proxies import Ring
-from waiting import Void, wait_until
 
 # Seconds of load between two events. Users return well within the NFS attribute cache's time.
 DWELL = 2.0
@@ -32,7 +34,7 @@ class Tier:
                 self._ring.command("move", guest, backend.address)
                 try:
                     user.invite(guest)
-                except FAILURES as failure:
+                except CLIENT_ERRORS as failure:
                     raise Void(f"{user.name} cannot share its mailbox: {failure}") from failure
 
     def start_load(self) -> None:
@@ -42,7 +44,7 @@ class Tier:
             for user in self._users:
                 try:
                     user.create_mailbox()
-                except FAILURES as failure:
+                except CLIENT_ERRORS as failure:
                     raise Void(f"{user.name} cannot create its mailbox: {failure}") from failure
                 user.start()
 
@@ -88,7 +90,7 @@ class Tier:
                 for user in self._users:
                     sessions.enter_context(Session(manual.PROXIES[0], user.name)).begin_idle()
                     sessions.enter_context(Session(manual.PROXIES[1], user.name)).begin_append()
-            except FAILURES as failure:
+            except CLIENT_ERRORS as failure:
                 raise Void(f"a session did not get into its command: {failure}") from failure
             self._fail_over_fenced(self._freeze_and_resume_load)
 

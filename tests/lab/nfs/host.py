@@ -4,12 +4,13 @@ Call this only inside the test's namespaces. It changes the network and the moun
 """
 
 import os
-import socket
 import subprocess
 from pathlib import Path
 
 import manual
-from waiting import wait_until
+from parts.namespaces import ip, mount
+from parts.ports import accepts
+from patience import wait_until
 
 # Where `tests/setup.sh nfs` unpacks Debian's packages.
 UNPACKED = Path("/var/cache/homing/nfs")
@@ -30,20 +31,6 @@ MAIL_UID = 5000
 LEASE_TIME = 20
 
 
-def ip(*arguments: str) -> None:
-    """Runs `ip` of iproute2."""
-    subprocess.run(["ip", *arguments], check=True)
-
-
-def accepts(address: str, port: int) -> bool:
-    """Whether a TCP connection succeeds within a second."""
-    try:
-        socket.create_connection((address, port), timeout=1).close()
-    except OSError:
-        return False
-    return True
-
-
 def make_networks() -> None:
     """Makes both bridges, and gives this machine the addresses of the proxies."""
     ip("link", "set", "lo", "up")
@@ -61,11 +48,11 @@ def make_networks() -> None:
 
 def start_rpcbind(directory: Path) -> None:
     """NFS 3 needs it. It gets an empty /run, and the user that its package would have made."""
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=0755", "tmpfs", "/run"], check=True)
+    mount("-t", "tmpfs", "-o", "mode=0755", "tmpfs", "/run")
     Path("/run/rpcbind").mkdir()
     users = directory / "passwd"
     users.write_text(Path("/etc/passwd").read_text() + "_rpc:x:64999:65534::/:/bin/false\n")
-    subprocess.run(["mount", "--bind", users, "/etc/passwd"], check=True)
+    mount("--bind", users, "/etc/passwd")
     subprocess.Popen([UNPACKED / "sbin/rpcbind", "-f"], env=ENVIRONMENT)
     wait_until("rpcbind listens", lambda: accepts("127.0.0.1", 111))
 

@@ -1,13 +1,12 @@
 """The backends' system: Debian's kernel, BusyBox, and this machine's Dovecot with the settings of the manual."""
 
-import re
-import shutil
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
 import manual
 from host import UNPACKED
+from parts.qemu import add_accounts, add_host_libraries, copy, pack
 
 HERE = Path(__file__).resolve().parent
 BUSYBOX = UNPACKED / "bin/busybox"
@@ -38,12 +37,6 @@ class Image:
     initramfs: Path
 
 
-def copy(source: Path, target: Path) -> None:
-    """Copies a file with its mode, and makes the directories above it."""
-    target.parent.mkdir(parents=True, exist_ok=True)
-    shutil.copy(source, target)
-
-
 def add_busybox(root: Path) -> None:
     copy(BUSYBOX, root / "bin/busybox")
     for applet in subprocess.check_output([BUSYBOX, "--list"], text=True).split():
@@ -60,17 +53,14 @@ def add_modules(root: Path, version: str) -> None:
 
 def add_dovecot(root: Path) -> None:
     files = DOVECOT_PROGRAMS + [path for path in DOVECOT_DIRECTORY.rglob("*") if path.is_file()]
-    # ldd fails for the scripts among them, and still lists the libraries of the others.
-    listed = subprocess.run(["ldd", *files], capture_output=True, text=True, check=False).stdout
-    libraries = {Path(path) for path in re.findall(r"(/\S+) \(0x", listed)}
-    for path in libraries.union(files):
+    add_host_libraries(root, files, has_scripts=True)
+    for path in files:
         copy(path, root / path.relative_to("/"))
     (root / "etc/dovecot/dovecot.conf").write_text((HERE / "dovecot.conf").read_text() + manual.DOVECOT)
     # The recipe's userdb is only an example, and dovecot.conf has its field.
     sharing = manual.SHARING_DOVECOT.partition("userdb {")[0].replace("/srv/mail/", "/srv/nfs4/")
     (root / "etc/dovecot/sharing.conf").write_text(sharing)
-    (root / "etc/passwd").write_text("".join(f"{name}:x:{uid}:{uid}::/:/bin/sh\n" for name, uid in USERS.items()))
-    (root / "etc/group").write_text("".join(f"{name}:x:{gid}:\n" for name, gid in USERS.items()))
+    add_accounts(root, USERS)
 
 
 def build(directory: Path) -> Image:
@@ -84,13 +74,4 @@ def build(directory: Path) -> Image:
     add_modules(root, kernel.name.removeprefix("vmlinuz-"))
     add_dovecot(root)
     (root / "etc/fstab").write_text(manual.FSTAB)
-    copy(HERE / "init.sh", root / "init")
-    (root / "init").chmod(0o755)
-
-    image = Image(kernel, directory / "initramfs")
-    names = "".join(f"{path.relative_to(root)}\n" for path in sorted(root.rglob("*")))
-    with image.initramfs.open("wb") as archive:
-        cpio = [str(BUSYBOX), "cpio", "-o", "-H", "newc"]
-        subprocess.run(cpio, input=names.encode(), stdout=archive, stderr=subprocess.DEVNULL, cwd=root, check=True)
-    shutil.rmtree(root)
-    return image
+    return Image(kernel, pack(root, HERE / "init.sh", BUSYBOX))

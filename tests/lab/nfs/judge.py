@@ -8,7 +8,8 @@ from dataclasses import dataclass, replace
 from backend import Backend
 from clients import Storage, User
 from ledger import Damage, Sighting
-from mail_session import FAILURES, Session
+from mail_session import Session
+from parts.mail_clients import CLIENT_ERRORS
 
 # Dovecot repairs a damaged index when it meets the damage, and fails that command.
 READ_ATTEMPTS = 3
@@ -67,7 +68,7 @@ class Judge:
         """The intact mails. A mailbox that cannot be opened has none."""
         mails: set[Sighting] = set()
         for _ in range(READ_ATTEMPTS):
-            with contextlib.suppress(*FAILURES), Session(self._backends[0].address, user.name) as session:
+            with contextlib.suppress(*CLIENT_ERRORS), Session(self._backends[0].address, user.name) as session:
                 mails = session.read("1:*")
                 is_complete = len(mails) == len(session.uids())
                 session.logout()

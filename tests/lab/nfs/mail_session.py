@@ -8,15 +8,8 @@ import threading
 from typing import Any, Self
 
 from ledger import Sighting
-from waiting import PATIENCE, POLL_INTERVAL
-
-# What a lost connection or a rejected command raises.
-FAILURES = (OSError, imaplib.IMAP4.error)
-
-
-def message(subject: str) -> bytes:
-    """About 1.5 KB. Each line names the mail, so that a mix of two mails shows."""
-    return (f"Subject: {subject}\r\n\r\n" + f"{subject} {'x' * 60}\r\n" * 20).encode()
+from parts.mail_clients import CLIENT_ERRORS, message
+from patience import PATIENCE, POLL_INTERVAL
 
 
 def accepted(reply: tuple[str, list[Any]]) -> list[Any]:
@@ -42,7 +35,7 @@ class Session:
         try:
             self._imap.login(user, "secret")
             accepted(self._imap.select(self._folder))
-        except FAILURES:
+        except CLIENT_ERRORS:
             self.__exit__()
             raise
         self._uid_validity = int(self._imap.response("UIDVALIDITY")[1][0])

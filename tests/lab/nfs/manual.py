@@ -1,10 +1,6 @@
 """The settings that the guides on NFS and on shared folders recommend. The test runs with these."""
 
 import re
-import sys
-from pathlib import Path
-
-sys.path.append(str(Path(__file__).resolve().parent.parent))
 
 from page_blocks import block
 

@@ -8,9 +8,10 @@ import signal
 import subprocess
 from pathlib import Path
 
-import host
 import manual
-from waiting import PATIENCE, Void, wait_until
+from parts.ports import accepts
+from parts.waiting import Void
+from patience import PATIENCE, wait_until
 
 LISTENERS = """
 [[listener]]
@@ -61,7 +62,7 @@ class Proxy:
     def wait_for_start(self) -> None:
         """Raises Void with Homing's message if it rejects its settings."""
         process = self._first_process
-        wait_until(f"{self.address} listens", lambda: process.poll() is not None or host.accepts(self.address, 143))
+        wait_until(f"{self.address} listens", lambda: process.poll() is not None or accepts(self.address, 143))
         if process.poll() is not None:
             raise Void(f"the proxy {self.address} did not start: {self._log.read_text().strip()}")
 
@@ -84,7 +85,7 @@ class Proxy:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(self._first_process.pid, signal.SIGKILL)
         self._first_process.wait()
-        wait_until(f"{self.address} has closed its ports", lambda: not host.accepts(self.address, 143))
+        wait_until(f"{self.address} has closed its ports", lambda: not accepts(self.address, 143))
 
 
 class Ring:

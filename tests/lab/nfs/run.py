@@ -18,6 +18,8 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+
 import host
 import initramfs
 import manual
@@ -25,11 +27,9 @@ import report
 from backend import Backend
 from cases import CASES, CONTROL, ON_REQUEST, Outcome, Rig, run_case, run_control
 from clients import Storage
+from parts import namespaces
+from parts.waiting import Void
 from power_switch import PowerSwitch
-from waiting import Void
-
-# The first argument of the run inside the namespaces.
-INSIDE = "--inside-namespaces"
 
 
 def start_rig(program: Path, directory: Path) -> Rig:
@@ -88,19 +88,15 @@ def run_inside(program: Path, names: Sequence[str]) -> None:
 def main() -> None:
     """Checks what the run needs, and runs itself once more in namespaces."""
     known = [CONTROL, *CASES]
-    chosen = set(sys.argv[1:]) - {INSIDE}
+    chosen = set(sys.argv[1:])
     program = Path(os.environ.get("HOMING", "target/debug/homing"))
     if not chosen <= set(known):
         sys.exit(__doc__)
-    if os.geteuid() != 0:
-        sys.exit("this test needs root, for its namespaces")
     if not (host.UNPACKED / "complete").exists():
         sys.exit(f"{host.UNPACKED} is missing: run tests/setup.sh nfs")
     if not program.is_file():
         sys.exit(f"{program} is missing: build it, or set HOMING")
-    if INSIDE not in sys.argv or os.getpid() != 1:
-        unshare = ["unshare", "--net", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child"]
-        os.execvp(unshare[0], [*unshare, sys.executable, __file__, INSIDE, *chosen])
+    namespaces.enter()
     chosen = chosen or set(known) - ON_REQUEST
     run_inside(program, [name for name in known if name in chosen])
 
