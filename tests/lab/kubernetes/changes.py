@@ -9,8 +9,9 @@ from commands import attempt, expect_rejection, get, homing, shell
 from disruptions import BACKEND_DOMAIN, Disruption, Scene
 from installation import PROXIES, ROLLOUT, UPGRADE, evict
 from load import USERS
+from parts.waiting import expect
+from patience import wait_until
 from surroundings import SPARE, start_spare
-from waiting import expect, wait_until
 
 TYPO = "brute_forse"
 

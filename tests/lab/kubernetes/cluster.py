@@ -9,7 +9,8 @@ from pathlib import Path
 
 import images
 from commands import apply, attempt, get, shell
-from waiting import PATIENCE, expect, wait_until
+from parts.waiting import expect
+from patience import PATIENCE, wait_until
 
 INSTALLED = Path("/var/cache/homing/kubernetes")
 # The machine's user and group that are root of the node. The node has 65536 numbers from there on.

@@ -4,7 +4,8 @@ import json
 import subprocess
 from typing import Any
 
-from waiting import PATIENCE, Failure, expect
+from parts.waiting import Failure, expect
+from patience import PATIENCE
 
 
 def attempt(script: str, stdin: str = "") -> subprocess.CompletedProcess[str]:

@@ -8,7 +8,8 @@ import manual
 from cluster import make_directory, pod_addresses
 from commands import apply, shell
 from images import HOMING_ID, VMAIL_ID
-from waiting import expect, wait_until
+from parts.waiting import expect
+from patience import wait_until
 
 ACCOUNTS = {"root": 0, "homing": HOMING_ID}
 # An engine gives a new volume the owner of the image's directory.

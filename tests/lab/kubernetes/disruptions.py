@@ -11,7 +11,8 @@ from commands import attempt, expect_rejection, homing, shell
 from installation import PROXIES, UPGRADE, expect_no_crash, lmtp_server
 from judge import Judge, Verdict
 from load import USERS, Ledger, Load, inbox
-from waiting import expect, wait_until
+from parts.waiting import expect
+from patience import wait_until
 
 BACKENDS = "app=dovecot"
 BACKEND_DOMAIN = "dovecot.default.svc.cluster.local"

@@ -12,10 +12,13 @@ import manual
 from cluster import CLIENT, HAPROXY, LOAD_BALANCER, NODE, assign_load_balancer, pod_addresses
 from commands import attempt, expect_rejection, get, shell
 from judge import Judge
-from load import CLIENT_TIMEOUT, FAILURES, USERS, deliver, inbox
+from load import USERS, deliver, inbox
+from parts.mail_clients import CLIENT_ERRORS, CLIENT_TIMEOUT
+from parts.ports import accepts
+from parts.waiting import Failure, expect
+from patience import wait_until
 from rendering import ALL_VALUES, CHART, configuration, render
 from surroundings import issue_certificate
-from waiting import Failure, expect, wait_until
 
 PROXIES = "app.kubernetes.io/name=homing"
 UPGRADE = f"helm upgrade mail {CHART} --reuse-values"
@@ -42,17 +45,9 @@ def evict(pod: str) -> None:
     shell(f"kubectl wait --for=condition=Ready pod/{pod} --timeout=5m")
 
 
-def is_listening(address: str, port: int) -> bool:
-    try:
-        socket.create_connection((address, port), timeout=1).close()
-    except OSError:
-        return False
-    return True
-
-
 def connect_load_balancer() -> None:
     assign_load_balancer("mail-homing")
-    wait_until("the load balancer's address works", lambda: is_listening(LOAD_BALANCER, 993))
+    wait_until("the load balancer's address works", lambda: accepts(LOAD_BALANCER, 993))
 
 
 def install() -> None:
@@ -166,7 +161,7 @@ def expect_client_address(directory: Path, user: str, server: str, port: int) ->
     try:
         with inbox(user, server, tls=None, port=port):
             sessions = shell(manual.LIST_SESSIONS)
-    except FAILURES as error:
+    except CLIENT_ERRORS as error:
         raise Failure(f"no login at {server}: {error!r}") from error
     expect(CLIENT in sessions, f"through {server} the proxy does not see the client's address:\n{sessions}")
     wait_until("a backend has logged the login", lambda: any(stay.user == user for stay in judge.stays()))
@@ -189,7 +184,7 @@ def check_addresses(directory: Path) -> None:
             server node {NODE}:{node_port} source {HAPROXY} send-proxy-v2\n""")
     with subprocess.Popen(["haproxy", "-q", "-f", "haproxy.cfg"]) as haproxy:
         try:
-            wait_until("HAProxy listens", lambda: is_listening(CLIENT, 9993))
+            wait_until("HAProxy listens", lambda: accepts(CLIENT, 9993))
             expect_client_address(directory, "proxied@example.org", CLIENT, 9993)
         finally:
             haproxy.terminate()

@@ -7,7 +7,8 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from load import USERS, Ledger, inbox, message
+from load import USERS, Ledger, inbox
+from parts.mail_clients import message
 
 LOGIN = re.compile(r"imap-login: Info: Logged in: user=<(?P<user>[^>]+)>, rip=(?P<client>\S+), mpid=(?P<process>\d+)")
 LOGOUT = re.compile(r"imap\(\S+\)<(?P<process>\d+)>: Info: Disconnected")

@@ -12,20 +12,12 @@ from dataclasses import dataclass, field
 from typing import Self
 
 from cluster import LOAD_BALANCER, MTA
-from waiting import wait_until
+from parts.mail_clients import CLIENT_ERRORS, CLIENT_TIMEOUT, message
+from patience import wait_until
 
 USERS = [f"user{number}@example.org" for number in range(12)]
-# Seconds after which a mail program gives up.
-CLIENT_TIMEOUT = 60
 # Seconds between two logins, or two deliveries, of one user.
 PAUSE = 4.0
-# What a lost connection or a rejected command raises.
-FAILURES = (OSError, imaplib.IMAP4.error)
-
-
-def message(subject: str) -> bytes:
-    """Each line names the mail, so that a mix of two mails shows."""
-    return (f"Subject: {subject}\r\n\r\n" + f"{subject} {'x' * 60}\r\n" * 20).encode()
 
 
 @contextlib.contextmanager
@@ -115,7 +107,7 @@ class Load:
                 has_logged_in = True
                 self.ledger.logins.append(user)
                 work(session)
-        except FAILURES as error:
+        except CLIENT_ERRORS as error:
             if not has_logged_in:
                 self.ledger.failed_logins.append(f"{time.strftime('%T')} {user}: {error!r}")
                 self._stop.wait(PAUSE)

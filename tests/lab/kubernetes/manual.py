@@ -1,10 +1,5 @@
 """The manual's blocks on Kubernetes. The test runs these, so the manual cannot drift from its proof."""
 
-import sys
-from pathlib import Path
-
-sys.path.append(str(Path(__file__).resolve().parent.parent))
-
 from page_blocks import REPOSITORY, block
 
 DIST = REPOSITORY / "dist"

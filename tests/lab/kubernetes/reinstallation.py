@@ -9,8 +9,9 @@ from commands import attempt, expect_rejection, get, shell
 from disruptions import Disruption, Scene, ring_size, run_disruption
 from images import RELEASED_VERSION
 from installation import PROXIES, ROLLOUT, UPGRADE, connect_load_balancer
+from parts.waiting import expect
+from patience import wait_until
 from rendering import CHART
-from waiting import expect, wait_until
 
 INSTALL = f"helm install mail {CHART} -f values.yaml"
 RENDER = f"helm template mail {CHART} -f values.yaml --skip-tests"

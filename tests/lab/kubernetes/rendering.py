@@ -7,7 +7,7 @@ from typing import Any
 
 import manual
 from commands import expect_rejection, shell
-from waiting import expect
+from parts.waiting import expect
 
 CHART = "dist/helm/homing"
 MAIL_PORTS = {110, 143, 465, 587, 993, 995, 4190}

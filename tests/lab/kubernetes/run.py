@@ -39,6 +39,8 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+
 import cluster
 import manual
 import rendering
@@ -49,11 +51,11 @@ from compose import check_compose
 from disruptions import DISRUPTIONS, displace_a_user, run_control, run_disruption
 from images import Programs
 from installation import check_at_rest, install
+from parts import namespaces
+from parts.waiting import Failure
+from patience import POLL_INTERVAL
 from reinstallation import REINSTALLATIONS
-from waiting import POLL_INTERVAL, Failure
 
-# The first argument of the run inside the namespaces.
-INSIDE = "--inside-namespaces"
 UNDER_LOAD = DISRUPTIONS | CHANGES
 PHASES = ["chart", "compose", "at-rest", "control", *UNDER_LOAD, *REINSTALLATIONS]
 
@@ -128,22 +130,18 @@ def run_inside(names: Sequence[str], programs: Programs) -> None:
 
 def main() -> None:
     """Checks what the run needs, and runs itself once more in namespaces."""
-    chosen = set(sys.argv[1:]) - {INSIDE}
+    chosen = set(sys.argv[1:])
     program = Path(os.environ.get("HOMING", "target/debug/homing")).resolve()
     released = Path(os.environ.get("HOMING_RELEASED", program)).resolve()
     if not chosen <= set(PHASES):
         sys.exit(__doc__)
-    if os.geteuid() != 0:
-        sys.exit("this test needs root, for its namespaces")
     if not (cluster.INSTALLED / "complete").exists():
         sys.exit(f"{cluster.INSTALLED} is missing: run tests/setup.sh kubernetes")
     if not program.is_file():
         sys.exit(f"{program} is missing: build it, or set HOMING")
     if not released.is_file():
         sys.exit(f"{released} is missing: correct HOMING_RELEASED")
-    if INSIDE not in sys.argv or os.getpid() != 1:
-        unshare = ["unshare", "--net", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child"]
-        os.execvp(unshare[0], [*unshare, sys.executable, __file__, INSIDE, *chosen])
+    namespaces.enter()
     run_inside(list(chosen) or PHASES, Programs(program, released, cluster.INSTALLED / "conda/bin/kubectl"))
 
 
