@@ -1,58 +1,24 @@
 """The site's users and their mail. They run in the load balancer's network, each user with an address of its own."""
 
-import imaplib
 import re
 import smtplib
-import socket
 import ssl
-import threading
 import time
 from collections.abc import Callable
 from pathlib import Path
 
 from judge import Journal, Seen
+from parts.mail_clients import CLIENT_ERRORS, CLIENT_TIMEOUT, Imap, repeat
 
 BALANCER = ("10.4.0.2", 993)
 MTA = "10.3.0.2"
-# Seconds, after which mail clients give up.
-CLIENT_TIMEOUT = 60
-IMAP_ERRORS = (OSError, imaplib.IMAP4.error)
 
 
-def repeat(journal: Journal, step: Callable[[], object], pause: float) -> None:
-    """Takes a step again and again, in a thread that ends with the test. An exception is a fault of the event."""
-
-    def loop() -> None:
-        while threading.main_thread().is_alive():
-            try:
-                step()
-            except Exception as error:  # noqa: BLE001 - a dead observer would let all events pass
-                journal.note(Seen.FAULT, step.__name__, repr(error))
-            time.sleep(pause)
-
-    threading.Thread(target=loop, daemon=True).start()
-
-
-class Connection(imaplib.IMAP4):
-    """IMAP through HAProxy, with a verified certificate."""
+class Connection(Imap):
+    """IMAP through HAProxy."""
 
     def __init__(self, source: str, tls: ssl.SSLContext) -> None:
-        self._source = source
-        self._tls = tls
-        super().__init__(timeout=CLIENT_TIMEOUT)
-
-    def _create_socket(self, timeout: float) -> socket.socket:
-        plain = socket.create_connection(BALANCER, timeout, (self._source, 0))
-        return self._tls.wrap_socket(plain, server_hostname="mail.example.org")
-
-    def open_inbox(self) -> None:
-        status, response = self.select()
-        if status != "OK":
-            raise self.error(f"INBOX does not open: {response}")
-
-    def hang_up(self) -> None:
-        self.file.close()
-        self.sock.close()
+        super().__init__(BALANCER, source, tls)
 
 
 class User:
@@ -68,8 +34,8 @@ class User:
         self._desktop_served = self._phone_served = 0.0
 
     def start(self) -> None:
-        repeat(self._journal, self._use_desktop, 1)
-        repeat(self._journal, self._use_phone, 4)
+        repeat(self._use_desktop, 1, self._journal.note_crash)
+        repeat(self._use_phone, 4, self._journal.note_crash)
 
     def is_served_since(self, moment: float) -> bool:
         return min(self._desktop_served, self._phone_served) > moment
@@ -81,7 +47,7 @@ class User:
         connection = self.connect()
         try:
             connection.login(self.name, "secret")
-        except IMAP_ERRORS:
+        except CLIENT_ERRORS:
             connection.hang_up()
             raise
         return connection
@@ -89,7 +55,7 @@ class User:
     def _open_session(self) -> Connection | None:
         try:
             connection = self.log_in()
-        except IMAP_ERRORS as error:
+        except CLIENT_ERRORS as error:
             self._journal.note(Seen.FAILED_LOGIN, self.name, error)
             return None
         return connection if self._survives(connection, connection.open_inbox) else None
@@ -97,7 +63,7 @@ class User:
     def _survives(self, connection: Connection, command: Callable[[], object]) -> bool:
         try:
             command()
-        except IMAP_ERRORS as error:
+        except CLIENT_ERRORS as error:
             self._journal.note(Seen.SESSION_END, self.name, error)
             connection.hang_up()
             return False

@@ -16,10 +16,12 @@ from pathlib import Path
 
 import crowd
 from clients import Connection
-from hosts import MAIL_MOUNT, NAMESPACES, PATH, PATIENCE, Backend, expect, wait_for
+from hosts import MAIL_MOUNT, Backend
 from judge import Event, Page, Whose
+from parts.host import NAMESPACES, PATH, PATIENCE, QUIET, wait_until
+from parts.waiting import expect
 from phones import Phone
-from production import CONFIG, PASSDB, QUIET, SYSTEM_PASSDB, TRUST_AS_LOGINS_DO, Site, block
+from production import CONFIG, PASSDB, SYSTEM_PASSDB, TRUST_AS_LOGINS_DO, Site, block
 
 NOBODY, BACKEND, EVERYBODY = Whose
 # Seconds in which the fence command would follow a majority's vote. It takes about two.
@@ -38,7 +40,7 @@ def wait_for_majority(site: Site, backend: Backend, check: str, state: str) -> N
     def has_majority() -> bool:
         return sum(proxy.check(backend, check).get("state") == state for proxy in site.proxies) >= 2
 
-    wait_for(f"the check {check} to be {state} at {backend.address}", has_majority)
+    wait_until(f"the check {check} is {state} at {backend.address}", has_majority)
 
 
 def outlast_check(site: Site, backend: Backend, check: str) -> None:
@@ -79,7 +81,7 @@ def renewals(site: Site, _backend: Backend) -> None:
         with site.users[0].connect() as connection:
             return connection.sock.getpeercert(binary_form=True) == certificate
 
-    wait_for("the new certificate", lambda: all(is_shown() for _ in site.proxies))
+    wait_until("the new certificate is shown", lambda: all(is_shown() for _ in site.proxies))
 
 
 @event(backend=0, logins_fail=BACKEND, page=Page.MAY)
@@ -177,7 +179,7 @@ def drained_reboot(site: Site, backend: Backend) -> None:
     backend.crash()
     outlast_check(site, backend, "imap-143")
     backend.boot()
-    wait_for("good probes", lambda: not any(row["error"] for row in site.admin.health()))
+    wait_until("probes succeed", lambda: not any(row["error"] for row in site.admin.health()))
     site.admin.run(f"homing backend enable {backend.address}")
 
 
@@ -256,7 +258,7 @@ def upgrades(site: Site, _backend: Backend) -> None:
         old = proxy.run("systemctl show -P MainPID homing")
         said = proxy.run("dpkg -i homing_*.deb 2>&1")
         expect(proxy.run("systemctl show -P MainPID homing") != old, f"{proxy.address} was not upgraded: {said}")
-        wait_for("three proxies that serve", lambda: site.admin.run("homing proxy list").count(" serving ") == 3)
+        wait_until("three proxies serve", lambda: site.admin.run("homing proxy list").count(" serving ") == 3)
 
 
 # The saved state may be older than the last moves.
@@ -309,7 +311,7 @@ def cached_passdb(site: Site, _backend: Backend) -> None:
         expect(served == {*last_cached}, f"the cache should serve {last_cached}, and serves {served}")
         for backend in site.backends:
             backend.run("doveadm auth cache flush")
-        wait_for("a page at all proxies", all_page)
+        wait_until("all proxies page", all_page)
         time.sleep(FAILURE_COUNTS)
         expect(all_page(), "nobody can log in, and the page has ended")
     finally:
@@ -326,7 +328,7 @@ def expect_failover(site: Site, backend: Backend) -> None:
         expect(not strays or backend.power_cuts > power_cuts, f"{strays} have moved before the power was off")
         return strays >= site.residents(backend)
 
-    wait_for("the backend's users at the other one", have_moved)
+    wait_until("the backend's users are at the other one", have_moved)
     expect(backend.has_power, "the fence command has left the host off")
     shown = site.admin.run("homing backend health --wide")
     expect("down by health, and fenced: " in shown, f"the fence is not shown: {shown}")
@@ -340,7 +342,7 @@ def expect_failover(site: Site, backend: Backend) -> None:
             expect(status.returncode in QUIET, f"every user is served, and the status pages: {status.stdout}")
         return is_sound
 
-    wait_for("the backend's return", is_back)
+    wait_until("the backend is back", is_back)
 
 
 @event(backend=0, sessions_end=BACKEND, logins_fail=BACKEND, users_move=BACKEND, page=Page.MAY, fences=True)

@@ -1,87 +1,19 @@
-"""The hosts that tests/lab/packages/site.sh has booted, and what can happen to each."""
+"""The backends and proxies that tests/lab/packages/site.sh has booted, and what can happen to each."""
 
 import contextlib
 import ctypes
 import json
 import os
-import subprocess
-import time
-from collections.abc import Callable, Iterator
-from pathlib import Path
+from collections.abc import Iterator
 
-# Seconds, for any wait: the storage check alone may take 90.
-PATIENCE = 150
+from parts.host import Host
+from parts.waiting import expect
+
 SITE_NETWORK = "10.0.0.0/8"
 MAIL_MOUNT = "/srv/mail"
-NAMESPACES = "--mount --pid --net --ipc --uts --cgroup --root --wd"
-PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 FAN_CLOEXEC, FAN_CLASS_CONTENT = 0x1, 0x4
 FAN_MARK_ADD, FAN_MARK_MOUNT = 0x1, 0x10
 FAN_OPEN_PERM = 0x10000
-
-
-class Failure(Exception):
-    """A step of an event has not had its effect."""
-
-
-def expect(condition: object, otherwise: str) -> None:
-    if not condition:
-        raise Failure(otherwise)
-
-
-def wait_for(what: str, condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE
-    while not condition():
-        expect(time.monotonic() < deadline, f"waited {PATIENCE} s in vain for {what}")
-        time.sleep(1)
-
-
-class Host:
-    """A systemd in namespaces of its own."""
-
-    def __init__(self, address: str, init_pid: str) -> None:
-        self.address = address
-        self.init_pid = init_pid
-
-    def path(self, name: str) -> Path:
-        return Path(f"/proc/{self.init_pid}/root{name}")
-
-    def write(self, name: str, text: str, mode: int = 0o644) -> None:
-        """Replaces a file in one step, so that no daemon reads half of it."""
-        new = self.path(f"{name}.new")
-        new.parent.mkdir(exist_ok=True)
-        new.write_text(text)
-        new.chmod(mode)
-        new.rename(self.path(name))
-
-    def edit(self, name: str, old: str, new: str) -> None:
-        text = self.path(name).read_text()
-        expect(old in text, f"{name} at {self.address} has no {old!r}")
-        self.write(name, text.replace(old, new, 1))
-
-    def attempt(self, script: str) -> subprocess.CompletedProcess[str]:
-        enter = f"nsenter -t {self.init_pid} {NAMESPACES}".split()
-        return subprocess.run(
-            [*enter, "sh", "-ec", f"cd; {script}"],
-            env={"PATH": PATH, "HOME": "/root"},
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            timeout=PATIENCE,
-            check=False,
-        )
-
-    def run(self, script: str) -> str:
-        result = self.attempt(script)
-        expect(result.returncode == 0, f"`{script}` fails at {self.address}: {result.stdout}{result.stderr}")
-        return result.stdout
-
-    def in_network(self, *command: str) -> list[str]:
-        """The command line that runs a program of this machine in the host's network."""
-        return ["nsenter", "-t", self.init_pid, "-n", *command]
-
-    def route(self, *words: str) -> None:
-        subprocess.run(self.in_network("ip", "route", "replace", *words), check=True)
 
 
 class Backend(Host):
@@ -140,6 +72,3 @@ class Proxy(Host):
     def check(self, backend: Backend, name: str) -> dict:
         rows = (row for row in self.health() if (row["address"], row["check"]) == (backend.address, name))
         return next(rows, {})
-
-    def status(self) -> subprocess.CompletedProcess[str]:
-        return self.attempt("homing status --check")

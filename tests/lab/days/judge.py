@@ -47,6 +47,9 @@ class Journal:
     def note(self, kind: Seen, subject: str, detail: object) -> None:
         self._entries.put(Observation(kind, subject, str(detail).strip(), time.strftime("%T")))
 
+    def note_crash(self, step: str, error: Exception) -> None:
+        self.note(Seen.FAULT, step, repr(error))
+
     def take(self) -> list[Observation]:
         """All since the last call."""
         return [self._entries.get() for _ in range(self._entries.qsize())]

@@ -9,8 +9,8 @@ import ssl
 import struct
 import time
 
-from clients import CLIENT_TIMEOUT, IMAP_ERRORS, Connection
-from hosts import Failure, expect
+from parts.mail_clients import CLIENT_ERRORS, CLIENT_TIMEOUT, Imap
+from parts.waiting import Failure, expect
 
 PROXY = ("10.1.0.2", 993)
 SOURCE = "198.51.100.200"
@@ -21,21 +21,21 @@ PHOTOS = b"Subject: photos\r\n\r\n" + (b"x" * 78 + b"\r\n") * 1500
 BYTES_A_SECOND = 8000
 
 
-class Phone(Connection):
+class Phone(Imap):
     """Is logged in and has its INBOX open. Its kernel takes little more than it has read."""
 
     def __init__(self, name: str, tls: ssl.SSLContext) -> None:
-        super().__init__(SOURCE, tls)
+        super().__init__(PROXY, SOURCE, tls)
         self.login(name, "secret")
         self.open_inbox()
 
-    def _create_socket(self, timeout: float) -> socket.socket:
+    def _dial(self, timeout: float) -> socket.socket:
         plain = socket.socket()
         plain.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
         plain.settimeout(timeout)
         plain.connect(PROXY)
         plain.sendall(f"PROXY TCP4 {SOURCE} {PROXY[0]} {plain.getsockname()[1]} {PROXY[1]}\r\n".encode())
-        return self._tls.wrap_socket(plain, server_hostname="mail.example.org")
+        return plain
 
     def vanish_in_idle(self) -> None:
         """The response to its IDLE is never acknowledged."""
@@ -62,5 +62,5 @@ class Phone(Connection):
             self.store("*", "+FLAGS", "\\Deleted")
             self.expunge()
             self.logout()
-        except IMAP_ERRORS as error:
+        except CLIENT_ERRORS as error:
             raise Failure(f"the slow phone could not delete its mail: {error}") from error

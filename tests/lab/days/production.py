@@ -4,20 +4,19 @@ import itertools
 import json
 import ssl
 import struct
-import sys
 import time
 import urllib.request
 from pathlib import Path
 
 import controllers
 import crowd
-from clients import MTA, Sender, User, repeat
-from hosts import MAIL_MOUNT, Backend, Failure, Host, Proxy, wait_for
+from clients import MTA, Sender, User
+from hosts import MAIL_MOUNT, Backend, Proxy
 from judge import Journal, Seen
-
-sys.path.append(str(Path(__file__).resolve().parent.parent))
-
 from page_blocks import block
+from parts.host import QUIET, Host, wait_until
+from parts.mail_clients import repeat
+from parts.waiting import Failure
 
 CONFIG = "/etc/homing/homing.toml"
 PASSDB = "/etc/dovecot/users"
@@ -29,8 +28,6 @@ AUTH_CACHE = "auth_cache_size = 1M\nauth_cache_negative_ttl = 0\n"
 CHECK_CA = "/etc/homing/check-ca.pem"
 TRUST_AS_LOGINS_DO = f"install -m 644 /etc/homing/backend.pem {CHECK_CA}"
 ALERTS = "http://10.5.0.2:9090/api/v1/alerts"
-# The exit statuses of `homing status --check` that page nobody.
-QUIET = (0, 1)
 YEAR = 365 * 24 * 3600
 
 
@@ -59,16 +56,16 @@ class Site:
         for proxy in self.proxies:
             self._prepare_proxy(proxy)
         self._age_proxies()
-        wait_for("a sound tier", self.is_sound)
+        wait_until("the tier is sound", self.is_sound)
         self.place_users()
         # HAProxy takes two checks, 2 s apart, to use a proxy again.
         time.sleep(5)
         for user in self.users:
             user.start()
             time.sleep(0.3)
-        repeat(self.journal, self.sender.send, 1)
-        repeat(self.journal, self._watch_status, 1)
-        repeat(self.journal, self._watch_alerts, 5)
+        repeat(self.sender.send, 1, self.journal.note_crash)
+        repeat(self._watch_status, 1, self.journal.note_crash)
+        repeat(self._watch_alerts, 5, self.journal.note_crash)
         self.wait_until_served()
         # No event has caused what was seen so far.
         self.journal.take()
@@ -76,10 +73,9 @@ class Site:
     def _prepare_backend(self, backend: Backend) -> None:
         names = [user.name for user in self.users] + crowd.NAMES
         accounts = "".join(f"{name}:{{PLAIN}}secret:8:8::{MAIL_MOUNT}/{name}\n" for name in names)
-        backend.write(PASSDB, backend.path(PASSDB).read_text() + accounts)
-        dovecot = "/etc/dovecot/dovecot.conf"
+        backend.append(PASSDB, accounts)
         cached = CACHED_PASSDBS[self.backends.index(backend)]
-        backend.write(dovecot, backend.path(dovecot).read_text() + AUTH_CACHE + cached)
+        backend.append("/etc/dovecot/dovecot.conf", AUTH_CACHE + cached)
         drop_in = block("docs/guides/nfs.md", "ini", "RequiresMountsFor").replace("/srv/nfs4", MAIL_MOUNT)
         backend.write(drop_in.split()[1], drop_in)
         backend.write("/etc/fstab", f"/srv/export {MAIL_MOUNT} none bind 0 0\n")
@@ -109,7 +105,7 @@ class Site:
             with proxy.path("/opt/clock-offsets").open("r+b") as offsets:
                 offsets.write(struct.pack("qq", -YEAR, YEAR))
         has_noticed = "journalctl -u homing | grep -q 'the lease has expired'"
-        wait_for("the end of the lease", lambda: self.admin.attempt(has_noticed).returncode == 0)
+        wait_until("the lease has expired", lambda: self.admin.attempt(has_noticed).returncode == 0)
 
     def _watch_status(self) -> None:
         """Pages as docs/operate/monitoring.md says: on 2, and on 3 from all proxies."""
@@ -172,13 +168,13 @@ class Site:
 
     def wait_until_served(self, since: float | None = None) -> None:
         moment = since or time.monotonic()
-        wait_for("service for every user", lambda: all(user.is_served_since(moment) for user in self.users))
+        wait_until("every user is served", lambda: all(user.is_served_since(moment) for user in self.users))
 
     def settle(self) -> None:
         """Waits until the tier is sound, every user is served, and each mail so far is in its mailbox."""
         began = time.monotonic()
         accepted = set(self.sender.accepted) - self._lost_mail
-        wait_for("a sound tier", self.is_sound)
+        wait_until("the tier is sound", self.is_sound)
         self.wait_until_served(began)
 
         def has_all_mail() -> bool:
@@ -186,7 +182,7 @@ class Site:
             return accepted <= self.sender.stored()
 
         try:
-            wait_for("every accepted mail in its mailbox", has_all_mail)
+            wait_until("every accepted mail is in its mailbox", has_all_mail)
         except Failure as failure:
             # A lost mail fails only one event.
             missing = accepted - self.sender.stored()
@@ -198,7 +194,7 @@ class Site:
         self.at_all_proxies("systemctl start homing")
         for backend in self.backends:
             backend.boot()
-        wait_for("good probes", lambda: not any(row["error"] for proxy in self.proxies for row in proxy.health()))
+        wait_until("probes succeed", lambda: not any(row["error"] for proxy in self.proxies for row in proxy.health()))
         for backend in self.backends:
             self.admin.run(f"homing backend enable {backend.address}")
         self.settle()

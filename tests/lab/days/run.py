@@ -7,16 +7,18 @@ import sys
 import time
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+
 import webmail
-from clients import IMAP_ERRORS
 from events import EVENTS as SITE_EVENTS
-from hosts import Failure, expect
 from judge import Event, Seen
+from parts.mail_clients import CLIENT_ERRORS
+from parts.waiting import Failure, expect
 from production import Site
 
 LOGS = Path(__file__).resolve().parents[3] / "target/ordinary-days"
 EVENTS = [*webmail.ORDINARY, *SITE_EVENTS, *webmail.OUTAGES]
-FAILURES = (Failure, subprocess.SubprocessError, *IMAP_ERRORS)
+FAILURES = (Failure, subprocess.SubprocessError, *CLIENT_ERRORS)
 
 
 def live_through(site: Site, event: Event) -> bool:
@@ -83,7 +85,7 @@ def main() -> None:
         sys.exit(f"FAILED: the site cannot go on: {failure}. The logs are in {LOGS}")
     finally:
         for host in (*site.proxies, *site.backends, site.mta, site.balancer):
-            (LOGS / f"{host.address}.log").write_text(host.attempt("journalctl -b --no-hostname").stdout)
+            (LOGS / f"{host.address}.log").write_text(host.log())
 
 
 if __name__ == "__main__":

@@ -8,8 +8,10 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
 
 from clients import Connection
-from hosts import Backend, expect, wait_for
+from hosts import Backend
 from judge import Event, Page, Whose
+from parts.host import wait_until
+from parts.waiting import expect
 from production import CONFIG, Site, block
 
 ADDRESS = "10.6.0.2"
@@ -70,7 +72,7 @@ def without_failover(site: Site, backend: Backend) -> Iterator[None]:
     try:
         yield
     finally:
-        wait_for("good probes", lambda: not any(row["error"] for proxy in site.proxies for row in proxy.health()))
+        wait_until("probes succeed", lambda: not any(row["error"] for proxy in site.proxies for row in proxy.health()))
         site.admin.run(f"homing backend health release {backend.address}")
 
 
@@ -103,7 +105,7 @@ def stopped_backend(site: Site, backend: Backend) -> None:
         backend.run("systemctl stop dovecot")
         try:
             # Each proxy's checks have been refused for 5 s by then.
-            wait_for("failed checks", lambda: all(is_down(proxy.check(backend, "imap-143")) for proxy in site.proxies))
+            wait_until("checks fail", lambda: all(is_down(proxy.check(backend, "imap-143")) for proxy in site.proxies))
             failing = [webmail.click(name, browser) for name, browser in 2 * list(victims.items())]
             expect_served([webmail.click(name, browser) for name, browser in others.items()])
             expect_rejected(failing)

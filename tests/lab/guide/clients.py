@@ -1,25 +1,18 @@
 """The site's users. Each client types the name in another way, and each reaches every host."""
 
-import contextlib
-import imaplib
 import itertools
 import re
 import smtplib
-import socket
 import ssl
-import threading
 import time
-from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
 from judge import Journal, Session, Visit
 from machines import Proxy
+from parts.mail_clients import CLIENT_ERRORS, CLIENT_TIMEOUT, Imap, repeat
 
 HOME, WEBMAIL, MTA = "192.0.2.50", "10.6.0.2", "10.3.0.2"
-# Seconds, after which mail clients give up.
-CLIENT_TIMEOUT = 60
-ERRORS = (OSError, imaplib.IMAP4.error)
 BACKEND_NAME = r"backend-([\d.]+)"
 
 
@@ -32,6 +25,16 @@ class Client:
     source: str = HOME
     has_tls: bool = True
 
+    def connect(self, host: Proxy, tls: ssl.SSLContext) -> Imap:
+        port, context = (993, tls) if self.has_tls else (143, None)
+        return Imap((host.address, port), self.source, context)
+
+    def log_in(self, connection: Imap, user: str) -> str:
+        """Returns the address of the backend, as that says itself."""
+        connection.login(f'"{self.spelling.format(user)}"', self.password)
+        connection.xatom("ID", "NIL")
+        return re.findall(BACKEND_NAME, str(connection.response("ID")))[0]
+
 
 DESKTOP = Client("desktop", "{}")
 VISITORS = [
@@ -39,41 +42,6 @@ VISITORS = [
     Client("master user", "{}@example.org*admin", password="master-secret"),
     Client("webmail", "{}@example.org", source=WEBMAIL, has_tls=False),
 ]
-
-
-def repeat(journal: Journal, step: Callable[[], object], pause: float) -> None:
-    """Takes a step again and again, in a thread that ends with the test. An exception is a fault of the stage."""
-
-    def loop() -> None:
-        while threading.main_thread().is_alive():
-            try:
-                step()
-            except Exception as error:  # noqa: BLE001 - a dead observer would let all stages pass
-                journal.fault(f"a thread of the test has failed: {error!r}")
-            time.sleep(pause)
-
-    threading.Thread(target=loop, daemon=True).start()
-
-
-class Connection(imaplib.IMAP4):
-    def __init__(self, client: Client, host: Proxy, tls: ssl.SSLContext) -> None:
-        self._client = client
-        self._tls = tls
-        super().__init__(host.address, 993 if client.has_tls else 143, CLIENT_TIMEOUT)
-
-    def _create_socket(self, timeout: float) -> socket.socket:
-        plain = socket.create_connection((self.host, self.port), timeout, (self._client.source, 0))
-        return self._tls.wrap_socket(plain, server_hostname="mail.example.org") if self._client.has_tls else plain
-
-    def log_in(self, user: str) -> str:
-        """Returns the address of the backend, as that says itself."""
-        self.login(f'"{self._client.spelling.format(user)}"', self._client.password)
-        self.xatom("ID", "NIL")
-        return re.findall(BACKEND_NAME, str(self.response("ID")))[0]
-
-    def close(self) -> None:
-        self.file.close()
-        self.sock.close()
 
 
 class User:
@@ -98,8 +66,8 @@ class User:
 
     def start(self) -> None:
         for host in self._hosts:
-            repeat(self._journal, lambda host=host: self._attempt(DESKTOP, host), 0.5)
-        repeat(self._journal, lambda: self._attempt(*next(self._next_route)), 0.2)
+            repeat(lambda host=host: self._attempt(DESKTOP, host), 0.5, self._journal.note_crash)
+        repeat(lambda: self._attempt(*next(self._next_route)), 0.2, self._journal.note_crash)
 
     def is_served_since(self, moment: float) -> bool:
         return min(self._served.values()) > moment
@@ -115,7 +83,7 @@ class User:
                 self._use_imap(client, host, route)
             else:
                 self._deliver(host, route)
-        except ERRORS as error:
+        except CLIENT_ERRORS as error:
             if host.is_in_service(since=began) and not self.may_fail:
                 self._journal.fault(f"{self.name}: {route} has failed: {error!r}")
         else:
@@ -123,8 +91,9 @@ class User:
 
     def _use_imap(self, client: Client, host: Proxy, route: str) -> None:
         began = time.monotonic()
-        with contextlib.closing(Connection(client, host, self._tls)) as connection:
-            backend = connection.log_in(self.name)
+        connection = client.connect(host, self._tls)
+        try:
+            backend = client.log_in(connection, self.name)
             now = time.monotonic()
             self._journal.visits.put(Visit(self.name, route, backend, began, now))
             if client is not DESKTOP:
@@ -138,6 +107,8 @@ class User:
                 connection.noop()
                 session.until = self._served[client, host] = asked
                 time.sleep(0.3)
+        finally:
+            connection.hang_up()
 
     def _deliver(self, host: Proxy, route: str) -> None:
         began, subject = time.monotonic(), str(next(self._subjects))

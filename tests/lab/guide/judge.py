@@ -42,6 +42,9 @@ class Journal:
     def fault(self, text: str) -> None:
         self._faults.put(f"{time.strftime('%T')} {text.strip()}")
 
+    def note_crash(self, step: str, error: Exception) -> None:
+        self.fault(f"{step}, a thread of the test, has failed: {error!r}")
+
     def judge(self, users: list[str]) -> tuple[int, list[str]]:
         """How many of the visits since the last call were beside a session of their user, and all faults since."""
         visits = [self.visits.get() for _ in range(self.visits.qsize())]

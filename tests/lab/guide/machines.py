@@ -6,7 +6,8 @@ import socket
 import time
 from pathlib import Path
 
-from days.hosts import Host, expect
+from parts.host import Host
+from parts.waiting import expect
 
 HERE = Path(__file__).resolve().parent
 DOVECOT = "/etc/dovecot/dovecot.conf"
@@ -36,8 +37,7 @@ class Backend:
         self._host.run(f"systemctl start {self._unit}")
 
     def restart_with(self, lines: str) -> None:
-        name = f"/etc/dovecot/{self.address}.conf"
-        self._host.write(name, self._host.path(name).read_text() + lines)
+        self._host.append(f"/etc/dovecot/{self.address}.conf", lines)
         self._host.run(f"systemctl restart {self._unit}")
 
     def kill(self) -> None:
@@ -67,9 +67,6 @@ class Proxy(Host):
 
     def switch_to(self, version: str) -> None:
         self.init_pid = self.systems[version]
-
-    def append(self, name: str, text: str) -> None:
-        self.write(name, self.path(name).read_text() + text)
 
     def install(self, package: Path) -> None:
         shutil.copy(package, self.path("/root/homing.deb"))

@@ -1,20 +1,16 @@
 """A stand-in for poolmon, which Debian does not package. It gives the same commands at the admin socket."""
 
 import contextlib
-import socket
 
 from machines import Proxy
+from parts.ports import greeting
 
 # Seconds. A busy machine must not look like a dead backend.
 PROBE_TIMEOUT = 30
 
 
 def greets(address: str) -> bool:
-    try:
-        with socket.create_connection((address, 143), PROBE_TIMEOUT) as connection:
-            return connection.recv(4) == b"* OK"
-    except OSError:
-        return False
+    return greeting(address, 143, PROBE_TIMEOUT).startswith(b"* OK")
 
 
 def scan(host: Proxy) -> None:

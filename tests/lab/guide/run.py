@@ -1,5 +1,5 @@
 """A director's site follows docs/migrate to its end, and back (docs/testing.md). tests/lab/packages/walk.sh boots its
-hosts, and runs this with tests/lab in PYTHONPATH."""
+hosts, and runs this."""
 
 import argparse
 import subprocess
@@ -8,9 +8,10 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from days.hosts import Failure
+sys.path.append(str(Path(__file__).resolve().parents[1]))
 
 import steps
+from parts.waiting import Failure
 from tier import Tier
 
 LOGS = Path(__file__).resolve().parents[3] / "target/director-guide"
@@ -94,12 +95,11 @@ def save_logs(tier: Tier) -> None:
     LOGS.mkdir(parents=True, exist_ok=True)
     for old in LOGS.glob("*.log"):
         old.unlink()
-    journal = "journalctl -b --no-hostname"
-    (LOGS / "backends.log").write_text(tier.storage.attempt(journal).stdout)
+    (LOGS / "backends.log").write_text(tier.storage.log())
     for host in tier.proxies:
         for version in host.systems:
             host.switch_to(version)
-            (LOGS / f"{host.address}-{version}.log").write_text(host.attempt(journal).stdout)
+            (LOGS / f"{host.address}-{version}.log").write_text(host.log())
 
 
 def main() -> None:

@@ -4,11 +4,11 @@ import json
 import re
 import tomllib
 
-from days.hosts import expect, wait_for
-from page_blocks import block
-
 from clients import MTA
 from machines import DOVECOT, HOMING, Proxy
+from page_blocks import block
+from parts.host import wait_until
+from parts.waiting import expect
 from tier import Tier
 
 KEEP_A_COPY = block("docs/migrate/dovecot-director.md", "bash", "cp -a")
@@ -62,7 +62,7 @@ def write_settings(host: Proxy, settings: dict) -> None:
 
 def put_back(tier: Tier, host: Proxy) -> None:
     for proxy in tier.proxies:
-        wait_for(f"a synced ring at {proxy.address}", proxy.is_synced)
+        wait_until(f"the ring is synced at {proxy.address}", proxy.is_synced)
     host.put_back()
 
 
@@ -88,7 +88,7 @@ def replace_poolmon(tier: Tier) -> None:
         rows = first.run("homing backend health").splitlines()
         return sum("3 good" in row and "in service" in row for row in rows) == len(tier.backends)
 
-    wait_for("a good vote of every host", has_all_votes)
+    wait_until("every host gives a good vote", has_all_votes)
 
 
 def upgrade_dovecot(tier: Tier, host: Proxy) -> None:

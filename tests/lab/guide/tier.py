@@ -5,21 +5,22 @@ import ssl
 import subprocess
 import sys
 import time
+from collections.abc import Callable
 from pathlib import Path
 
-from days import many
-from days.hosts import Host, expect, wait_for
-
 import poolmon
-from clients import HOME, MTA, WEBMAIL, User, repeat
+from clients import HOME, MTA, WEBMAIL, User
+from days import many
 from judge import Journal
 from machines import BACKEND_UNIT, DOVECOT, MASTERS, POOLMON_UNIT, Backend, Proxy, configuration
+from parts.host import QUIET, Host, wait_until
+from parts.mail_clients import repeat
+from parts.namespaces import ip
+from parts.waiting import expect
 
 UNTAGGED = ["10.2.0.11", "10.2.0.12", "10.2.0.13"]
 OF_STAFF = "10.2.0.21"
 USERS = [*(f"user{number}" for number in range(7)), "staff0"]
-# The exit statuses of `homing status --check` that page nobody.
-QUIET = (0, 1)
 
 
 class Tier:
@@ -46,24 +47,24 @@ class Tier:
             proxy.run("systemctl start dovecot")
         first.run("systemctl enable --now poolmon")
         for proxy in self.proxies:
-            wait_for("a ring of Dovecot's directors", proxy.is_synced)
+            wait_until("Dovecot's directors have a ring", proxy.is_synced)
             proxy.put_back()
         tls = ssl.create_default_context(cafile=self.storage.path("/tmp/mail.pem"))
         self.users = [User(name, self.proxies, tls, self.journal) for name in USERS]
         for user in self.users:
             user.start()
-        repeat(self.journal, lambda: poolmon.scan(first), 1)
-        repeat(self.journal, self._watch_verdict, 1)
+        repeat(lambda: poolmon.scan(first), 1, self.journal.note_crash)
+        repeat(self._watch_verdict, 1, self.journal.note_crash)
 
     def _start_backends(self) -> None:
         for address in [HOME, WEBMAIL, MTA, *UNTAGGED, OF_STAFF]:
-            subprocess.run(["ip", "address", "add", f"{address}/32", "dev", "lo"], check=True)
+            ip("address", "add", f"{address}/32", "dev", "lo")
         self.storage.write("/etc/dovecot/masters", MASTERS)
         self.storage.write("/etc/systemd/system/backend@.service", BACKEND_UNIT)
         self.storage.run("install -d -o mail -g mail /srv/mail")
         for backend in self.backends:
             backend.start()
-        wait_for("the backends", lambda: all(poolmon.greets(backend.address) for backend in self.backends))
+        wait_until("the backends greet", lambda: all(poolmon.greets(backend.address) for backend in self.backends))
 
     def configure(self, proxy: Proxy, name: str) -> None:
         """Gives a host the site's own configuration of Dovecot."""
@@ -76,29 +77,33 @@ class Tier:
         proxy, began, had_outage = next(self._next_proxy), time.monotonic(), self._has_outage
         if not (proxy.has_homing and proxy.is_in_service()):
             return
-        status = proxy.attempt("homing status --check")
+        status = proxy.status()
         if status.returncode not in QUIET and proxy.is_in_service(began) and not (had_outage or self._has_outage):
             self.journal.fault(f"{proxy.address} pages: {status.stdout}{status.stderr}")
 
     def verdicts(self) -> list[subprocess.CompletedProcess[str]]:
-        return [proxy.attempt("homing status --check") for proxy in self.proxies if proxy.has_homing]
+        return [proxy.status() for proxy in self.proxies if proxy.has_homing]
 
     def wait_until_served(self) -> None:
         """Waits until each client of each user has worked through each host."""
         moment = time.monotonic()
-        wait_for("service for every client", lambda: all(user.is_served_since(moment) for user in self.users))
+        wait_until("every client is served", lambda: all(user.is_served_since(moment) for user in self.users))
 
     def reconfigure(self, backend: Backend, lines: str) -> None:
         """Adds to a backend's configuration, and restarts it. Only its own users may notice that."""
+        self._outlast(backend, lambda: backend.restart_with(lines))
+
+    def _outlast(self, backend: Backend, outage: Callable[[], None]) -> None:
+        """Causes an outage of the backend, and waits until all are served again. Meanwhile its users may fail."""
         self._has_outage = True
         residents = [user for user in self.users if user.backend == backend.address]
         for user in residents:
             user.may_fail = True
-        backend.restart_with(lines)
+        outage()
         self.wait_until_served()
         for user in residents:
             user.may_fail = False
-        wait_for("a verdict that pages nobody", lambda: all(said.returncode in QUIET for said in self.verdicts()))
+        wait_until("the verdict pages nobody", lambda: all(said.returncode in QUIET for said in self.verdicts()))
         self._has_outage = False
 
     def hold_many_sessions(self) -> None:
@@ -113,25 +118,16 @@ class Tier:
         in_use = {user.backend for user in self.users} - {OF_STAFF}
         candidates = (backend for backend in self.backends if backend.address in in_use)
         victim = min(candidates, key=lambda backend: backend.killed_at)
-        residents = [user for user in self.users if user.backend == victim.address]
-        self._has_outage = True
-        for user in residents:
-            user.may_fail = True
-        victim.kill()
-        self.wait_until_served()
-        for user in residents:
-            user.may_fail = False
-        wait_for("a verdict that pages nobody", lambda: all(said.returncode in QUIET for said in self.verdicts()))
-        self._has_outage = False
+        self._outlast(victim, victim.kill)
         if not self.proxies[0].path("/run/poolmon").exists():
             for said in self.verdicts():
                 expect(said.returncode == 1, f"{victim.address} is dead, and the verdict is: {said.stdout}")
         victim.start()
-        wait_for("the return of the backend", lambda: all(self.proxies[0].backends_up().values()))
+        wait_until("the backend is back", lambda: all(self.proxies[0].backends_up().values()))
 
     def judge(self) -> tuple[str, list[str]]:
         """A summary of all since the last call, and its faults."""
-        wait_for("a plain yes", lambda: all(said.returncode == 0 for said in self.verdicts()))
+        wait_until("the verdict is a plain yes", lambda: all(said.returncode == 0 for said in self.verdicts()))
         mails = sum(user.look_for_mail(self.storage.path("/srv/mail")) for user in self.users)
         compared, faults = self.journal.judge(USERS)
         for user in self.users:

@@ -7,7 +7,6 @@ test_guide() {
     release=$1 work=
     trap halt EXIT
     trap 'exit 130' TERM HUP
-    export PYTHONPATH="$here/.."
     python3 -B "$here/../guide/run.py" --kills "${STAGES:-}"
     fresh_root bookworm
     [ "$release" != guide ] || fresh_root trixie
