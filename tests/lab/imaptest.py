@@ -13,13 +13,16 @@ import os
 import re
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+
+from parts import namespaces
+from parts.ports import greeting
+from parts.waiting import Wait
 
 BACKENDS = "127.0.0.11-127.0.0.13"
 PROXY = "127.0.0.1"
@@ -147,21 +150,13 @@ def mailbox(file: Path) -> None:
 
 def wait_greeting(address: str) -> None:
     """Exits if no server greets in time."""
-    end = time.monotonic() + PATIENCE
-    while time.monotonic() < end:
-        try:
-            with socket.create_connection((address, 143), 1) as server:
-                if server.recv(100).startswith(b"* OK"):
-                    return
-        except OSError:
-            pass
-        time.sleep(0.1)
-    sys.exit(f"{address}:143 does not greet within {PATIENCE:.0f} s")
+    wait = Wait(PATIENCE, 0.1, SystemExit)
+    wait.until(f"{address}:143 greets", lambda: greeting(address, 143, timeout=1).startswith(b"* OK"))
 
 
 def run(program: str, seconds: int, place: Path) -> int:
     """Returns how many errors imaptest has seen."""
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    namespaces.ip("link", "set", "lo", "up")
     place.chmod(0o755)
     (place / "mail").mkdir()
     (place / "mail").chmod(0o777)
@@ -226,22 +221,7 @@ def main() -> None:
     if len(sys.argv) not in (2, 3) or not os.access(sys.argv[1], os.X_OK):
         sys.exit(__doc__)
     seconds = int(sys.argv[2]) if len(sys.argv) == 3 else 600
-    if os.environ.get("INSIDE") != "yes":
-        command = [
-            "unshare",
-            "--net",
-            "--pid",
-            "--mount-proc",
-            "--fork",
-            "--kill-child",
-            sys.executable,
-            *sys.argv,
-        ]
-        sys.exit(
-            subprocess.run(
-                command, env={**os.environ, "INSIDE": "yes"}, check=False
-            ).returncode
-        )
+    namespaces.enter()
     with tempfile.TemporaryDirectory(
         prefix="imaptest-", ignore_cleanup_errors=True
     ) as place:

@@ -27,13 +27,15 @@ import subprocess
 import sys
 import tempfile
 import threading
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
 from page_blocks import block
+from parts.namespaces import ip, mount
+from parts.ports import greeting
+from parts.waiting import Failure, Wait
 
 CACHE = Path("/var/cache/homing/others")
 # Where the root directory with its layer in memory is, in this program's mount namespace alone.
@@ -51,9 +53,7 @@ ENVIRONMENT = {
     "DEBIAN_FRONTEND": "noninteractive",
 }
 
-
-class Failure(Exception):
-    """A check has failed: the reason."""
+wait_until = Wait(PATIENCE, 0.1, Failure).until
 
 
 @dataclass(frozen=True)
@@ -112,11 +112,6 @@ def make_root(name: str, packages: str) -> None:
     in_root(new, "apt-get", "install", "-q", "-y", "--no-install-recommends", *packages.split())
     in_root(new, "apt-get", "clean")
     new.rename(CACHE / name)
-
-
-def mount(*arguments: str | Path) -> None:
-    """Raises CalledProcessError."""
-    subprocess.run(["mount", *arguments], check=True)
 
 
 def layer_over(name: str) -> None:
@@ -305,27 +300,9 @@ lmtp_backend_port = 1024
 mail_backend_haproxy = true"""
 
 
-def wait_until(what: str, is_there: Callable[[], object]) -> None:
-    """Raises Failure when it does not come."""
-    end = time.monotonic() + PATIENCE
-    while not is_there():
-        if time.monotonic() > end:
-            raise Failure(f"{what}: not within {PATIENCE:.0f} s")
-        time.sleep(0.1)
-
-
-def greets(address: str, port: int) -> bool:
-    """Whether a server says something there."""
-    try:
-        with socket.create_connection((address, port), timeout=5) as connection:
-            return connection.recv(1) != b""
-    except OSError:
-        return False
-
-
 def wait_greetings(address: str) -> None:
     """Raises Failure if a server does not begin to serve both protocols."""
-    wait_until(f"{address}: IMAP and POP3", lambda: greets(address, 143) and greets(address, 110))
+    wait_until(f"{address} serves IMAP and POP3", lambda: all(greeting(address, port, 5) for port in (143, 110)))
 
 
 # ---- Homing ----------------------------------------------------------------------------------------------------------
@@ -450,7 +427,7 @@ def is_healthy(stage: Stage) -> None:
     def states() -> list[object]:
         return [check["state"] for check in order(stage.program, "health")]
 
-    wait_until("two checks that say 'up'", lambda: states() == ["up", "up"])
+    wait_until("two checks say 'up'", lambda: states() == ["up", "up"])
 
 
 def starttls(stage: Stage) -> None:
@@ -634,7 +611,7 @@ def must_share_backend(user: User, logins: list[tuple[str, str, str]]) -> None:
     for client, login in zip(clients, logins, strict=True):
         must_be(f"the mail of {login[:2]}", message(user) in imap_mail(client), True)
     # A health check may be connected for a moment.
-    wait_until(f"{user.name} at one backend", lambda: len(connected_backends()) == 1)
+    wait_until(f"{user.name} is at one backend", lambda: len(connected_backends()) == 1)
     for client in clients:
         client.logout()
 
@@ -750,7 +727,7 @@ def lmtp_is_healthy(stage: Stage) -> None:
     def states() -> set[object]:
         return {check["state"] for check in order(stage.program, "health") if check["check"] == "lmtp-24"}
 
-    wait_until("checks that say 'up'", lambda: states() == {"up"})
+    wait_until("the checks say 'up'", lambda: states() == {"up"})
 
 
 def beside_dovecot(stage: Stage) -> None:
@@ -768,7 +745,7 @@ def beside_dovecot(stage: Stage) -> None:
     cyrus, dovecot = (set(imap_in(PROXY, user).capability()[1][0].decode().upper().split()) for user in (BEN, CLEO))
     must_be("what only one has", [bool(cyrus - dovecot), bool(dovecot - cyrus)], [True, True])
     must_be("offers that one lacks", before & (cyrus ^ dovecot), set())
-    wait_until("six checks 'up'", lambda: [it["state"] for it in order(stage.program, "health")] == ["up"] * 6)
+    wait_until("six checks say 'up'", lambda: [it["state"] for it in order(stage.program, "health")] == ["up"] * 6)
 
 
 LMTP_LISTENER = f'[[listener]]\ntype = "lmtp"\naddress = "{PROXY}:24"\nallow = ["127.0.0.0/8"]'
@@ -856,7 +833,7 @@ def main() -> None:
     if not os.access(program, os.X_OK):
         sys.exit(f"other_servers.py: {program} is no program; HOMING names another")
     if is_inside:
-        subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+        ip("link", "set", "lo", "up")
         results = []
         for name in names:
             try:

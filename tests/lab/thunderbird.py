@@ -19,10 +19,11 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable
 from pathlib import Path
 
 from imaptest import PATIENCE, PROXY, wait_greeting
+from parts.namespaces import ip
+from parts.waiting import Wait
 
 BACKENDS = ("127.0.0.11", "127.0.0.12")
 MODES = ("plain", "compress")
@@ -30,6 +31,8 @@ MODES = ("plain", "compress")
 FETCH_LIMIT = 5.0
 # Seconds without a command after which Thunderbird is in IDLE. Under COMPRESS the wake-up line needs a silence too.
 SETTLED = 6.0
+
+wait_until = Wait(PATIENCE, 0.05, SystemExit).until
 
 DOVECOT = """
 base_dir = {dir}/run-{address}
@@ -130,16 +133,6 @@ def make_profile(profile: Path, compresses: bool) -> None:
     (profile / "logins.json").write_text(json.dumps({"nextId": 2, "version": 3, "logins": [login]}))
 
 
-def wait_until(what: str, is_there: Callable[[], object], limit: float = PATIENCE) -> float:
-    """Returns the seconds that it took. Exits after `limit`."""
-    start = time.monotonic()
-    while not is_there():
-        if time.monotonic() - start > limit:
-            sys.exit(f"not within {limit:.0f} s: {what}")
-        time.sleep(0.05)
-    return time.monotonic() - start
-
-
 class Site:
     """Two backends with one mail store, the proxy, and Thunderbird. The end of the namespace ends them."""
 
@@ -234,7 +227,7 @@ def main() -> None:
     if os.environ.get("INSIDE") != "yes":
         unshare = ["unshare", "--net", "--pid", "--mount-proc", "--fork", "--kill-child", "env", "INSIDE=yes"]
         sys.exit(max(abs(subprocess.call([*unshare, sys.executable, sys.argv[0], mode])) for mode in modes))
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    ip("link", "set", "lo", "up")
     with tempfile.TemporaryDirectory(prefix="thunderbird-", ignore_cleanup_errors=True) as place:
         try:
             run(Path(place), modes[0])

@@ -15,7 +15,8 @@ from typing import Self
 
 from clients import Login
 from dovecot_settings import Settings
-from isolation import NOBODY, PATIENCE, ROOT_24, Void, is_listening, make_directory, wait_until
+from isolation import NOBODY, PATIENCE, ROOT_24, is_listening, make_directory, wait_until
+from parts.waiting import Void
 
 # The password of every user.
 PASSWORD = "made-up-for-users"

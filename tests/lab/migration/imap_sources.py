@@ -22,18 +22,18 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 
-import other_servers
-from other_servers import ROOT, SERVERS, Failure, User, in_root, must_be
-from page_blocks import block
-
 import isolation
+import other_servers
 from clients import Imap, Login, Rejected, Sieve, folder_argument
 from dovecot import PASSWORD, Dovecot
 from dovecot_settings import DOVEADM_PASSWORD, Settings
-from isolation import SITE, Void, wait_until
+from isolation import SITE, wait_until
 from judge import Mailbox, differences, read_mailbox
 from mail_programs import Downloads, Postfix, message, run, subjects
 from old_maildir import OldMaildir
+from other_servers import ROOT, SERVERS, User, in_root, must_be
+from page_blocks import block
+from parts.waiting import Failure, Void
 from plan import Advice, MaildirPlan, Oddity
 from proxy import Proxy, Run, secret_file
 from snapshot import INBOX, Scripts

@@ -9,11 +9,11 @@ The site has only a loopback interface and its own /run. All its processes and f
 import os
 import shutil
 import socket
-import subprocess
 import sys
-import time
-from collections.abc import Callable
 from pathlib import Path
+
+from parts.namespaces import ip, mount
+from parts.waiting import Void, Wait
 
 REPOSITORY = Path(__file__).resolve().parents[3]
 ROOT_24 = Path(os.environ.get("HOMING_DOVECOT_24", "/var/cache/homing/trixie"))
@@ -29,9 +29,7 @@ POLL_INTERVAL = 0.05
 # This variable is set for the run inside the namespaces.
 INSIDE = "HOMING_LAB_IS_ISOLATED"
 
-
-class Void(Exception):
-    """Something that the test relies on did not happen, so its result would prove nothing."""
+wait_until = Wait(PATIENCE, POLL_INTERVAL, Void).until
 
 
 def enter(*, needs_homing: bool = True) -> None:
@@ -43,7 +41,7 @@ def enter(*, needs_homing: bool = True) -> None:
         # As process 1, the shell collects the children of stopped servers.
         shell = ["sh", "-c", '"$@"; exit $?', "sh"]
         os.execvpe("unshare", [*unshare, *shell, sys.executable, "-B", "-u", *sys.argv], {**os.environ, INSIDE: "1"})
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    ip("link", "set", "lo", "up")
     mount("-t", "tmpfs", "-o", "mode=755", "tmpfs", "/run")
     mount("--make-shared", "/run")
     mount("--bind", "/run", ROOT_24 / "run")
@@ -54,10 +52,6 @@ def enter(*, needs_homing: bool = True) -> None:
     if needs_homing:
         shutil.copyfile(os.environ.get("HOMING", REPOSITORY / "target/debug/homing"), PROGRAM)
         PROGRAM.chmod(0o755)
-
-
-def mount(*arguments: str | Path) -> None:
-    subprocess.run(["mount", *arguments], check=True)
 
 
 def make_directory(path: Path) -> Path:
@@ -71,12 +65,3 @@ def is_listening(address: str, port: int) -> bool:
     with socket.socket() as probe:
         probe.settimeout(PATIENCE)
         return probe.connect_ex((address, port)) == 0
-
-
-def wait_until(what: str, condition: Callable[[], bool]) -> None:
-    """Raises Void if the condition does not hold within PATIENCE."""
-    deadline = time.monotonic() + PATIENCE
-    while not condition():
-        if time.monotonic() > deadline:
-            raise Void(f"waited {PATIENCE:.0f} s in vain until {what}")
-        time.sleep(POLL_INTERVAL)

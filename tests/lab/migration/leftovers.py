@@ -9,7 +9,8 @@ from pathlib import Path
 from account import MAIN_SCRIPT, message
 from clients import TIMEOUT, Imap, Sieve, folder_argument
 from dovecot import Dovecot
-from isolation import NOBODY, make_directory, mount
+from isolation import NOBODY, make_directory
+from parts.namespaces import mount
 from plan import Leftover, UserPlan
 
 FOREIGN_FOLDER = ("Stray",)

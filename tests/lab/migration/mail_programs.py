@@ -12,7 +12,9 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from clients import Login
-from isolation import PATIENCE, Void, is_listening, mount, wait_until
+from isolation import PATIENCE, is_listening, wait_until
+from parts.namespaces import mount
+from parts.waiting import Void
 
 MTA = "127.0.3.1"
 # Seconds between two mails of a stream, and the most that it sends.

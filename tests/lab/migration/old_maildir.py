@@ -8,11 +8,11 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from page_blocks import block
-
 from dovecot import Dovecot
-from isolation import NOBODY, Void
+from isolation import NOBODY
 from judge import Mailbox, differences
+from page_blocks import block
+from parts.waiting import Void
 from plan import Advice, MaildirPlan, Oddity
 from proxy import Run
 from snapshot import digest

@@ -15,7 +15,8 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Self
 
-from isolation import NOBODY, PATIENCE, PROGRAM, Void, make_directory, wait_until
+from isolation import NOBODY, PATIENCE, PROGRAM, make_directory, wait_until
+from parts.waiting import Void
 
 PORTS = {"imap": 143, "pop3": 110, "managesieve": 4190, "lmtp": 24}
 # Seconds for one command.

@@ -17,14 +17,13 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 
-from page_blocks import block
-
 import isolation
 from clients import Imap, Sieve
 from dovecot import MASTER_PASSWORD, MASTER_USER, Dovecot
 from dovecot_settings import DOVEADM_PASSWORD, DOVEADM_PORT, Namespace, Settings, section
 from isolation import SITE, make_directory
 from judge import differences, lost_mail, read_mailbox
+from page_blocks import block
 from proxy import Proxy, Run, secret_file
 from relay import relay
 from servers import NEW, OLD, PORT_BEHIND_RELAY, PROXY

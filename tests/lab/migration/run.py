@@ -24,6 +24,7 @@ sys.path.append(str(Path(__file__).resolve().parents[1]))
 import isolation
 from clients import Rejected
 from generator import MAILDIR_USER, USERS, draw_site
+from parts.waiting import Void
 from plan import DOMAIN, SitePlan
 from servers import Servers, start
 from trial import Trial
@@ -65,7 +66,7 @@ def passes(plan: SitePlan, keep: Path | None) -> bool:
         trial = Trial(plan, servers)
         try:
             trial.run()
-        except (OSError, Rejected, isolation.Void, poplib.error_proto, subprocess.SubprocessError):
+        except (OSError, Rejected, Void, poplib.error_proto, subprocess.SubprocessError):
             trial.faults.append(traceback.format_exc())
         if trial.faults:
             print_evidence(plan, servers)

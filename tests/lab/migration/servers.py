@@ -7,12 +7,11 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from page_blocks import block
-
 from dovecot import MASTER_PASSWORD, MASTER_USER, Dovecot
 from dovecot_settings import DOVEADM_PASSWORD, DOVEADM_PORT, section
 from isolation import NOBODY, SITE, make_directory
 from leftovers import small_disk
+from page_blocks import block
 from plan import Leftover, SitePlan
 from proxy import PORTS, Proxy, secret_file
 from relay import Actions, relay
