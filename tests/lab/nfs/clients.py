@@ -111,7 +111,12 @@ class User:
             session.expunge(mail.uid)
             self.ledger.expunged(mail.subject)
         # The mails just before it are those of the other clients.
-        self.ledger.saw(session.read(f"{max(mail.uid - 2, 1)}:{mail.uid}"))
+        uids = set(range(max(mail.uid - 2, 1), mail.uid + 1))
+        if session.is_guest:
+            # imapc logs an error if another client expunges a mail that it is about to fetch.
+            uids &= {kept.uid for kept in self.ledger.expected()}
+        if uids:
+            self.ledger.saw(session.read(",".join(map(str, sorted(uids)))))
 
     def _idle(self, server: str) -> None:
         while not self._stop.wait(RECONNECT_PAUSE):

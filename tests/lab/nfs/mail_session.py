@@ -29,8 +29,8 @@ class Session:
     def __init__(self, server: str, user: str, owner: str | None = None) -> None:
         self._server = server
         self._owner = owner or user
-        self._is_guest = self._owner != user
-        self._folder = f"Shared/{owner}/INBOX" if self._is_guest else "INBOX"
+        self.is_guest = self._owner != user
+        self._folder = f"Shared/{owner}/INBOX" if self.is_guest else "INBOX"
         self._imap = imaplib.IMAP4(server, timeout=PATIENCE)
         try:
             self._imap.login(user, "secret")
@@ -67,7 +67,7 @@ class Session:
         """Removes one mail."""
         accepted(self._imap.uid("STORE", str(uid), "+FLAGS", r"(\Deleted)"))
         accepted(self._imap.uid("EXPUNGE", str(uid)))
-        if not self._is_guest:
+        if not self.is_guest:
             return
         # Around a reconnect, imapc can answer OK without having sent the commands. The guest's own list proves
         # nothing: it comes from imapc's index, which can lack a mail that was saved during the reconnect.
