@@ -5,11 +5,14 @@
 
 use std::cell::RefCell;
 use std::os::fd::{BorrowedFd, RawFd};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use glommio::timer::Timer;
 use nix::poll::{PollFd, PollFlags, ppoll};
 use slab::Slab;
+
+use homing_os::clock;
+use homing_wire::time::Mono;
 
 /// For so long the executor looks for events after a sleep.
 const TURN: Duration = Duration::from_micros(200);
@@ -21,7 +24,7 @@ const LONGEST_SLEEP: Duration = Duration::from_secs(1);
 /// What a task waits for.
 #[derive(Clone, Copy)]
 pub(super) enum Awaited {
-    Time(Instant),
+    Time(Mono),
     /// The descriptor must stay open for as long as it is noted.
     Readable(RawFd),
     BlockingWork,
@@ -59,12 +62,12 @@ pub(super) async fn sleep_while_idle() {
 /// Returns the length of the executor's next turn. An event stays due until its task has run, so none is slept through.
 fn sleep_until_due(all: &Slab<Awaited>) -> Duration {
     debug_assert!(!all.is_empty(), "the main task has not noted its wait");
-    let now = Instant::now();
+    let now = clock::mono();
     let mut longest = LONGEST_SLEEP;
     let mut watched = Vec::new();
     for (_, &awaited) in all {
         match awaited {
-            Awaited::Time(due) => longest = longest.min(due.saturating_duration_since(now)),
+            Awaited::Time(due) => longest = longest.min(due.duration_since(now)),
             Awaited::Readable(fd) => {
                 // SAFETY: a noted descriptor is open, and no task runs during the sleep.
                 let fd = unsafe { BorrowedFd::borrow_raw(fd) };

@@ -8,7 +8,7 @@ mod idle;
 use std::future::Future;
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use glommio::LocalExecutor;
 use glommio::io::PollableFd;
@@ -74,7 +74,7 @@ pub fn begin(task: impl Future<Output = ()> + 'static) {
     if is_plain() {
         drop(spawn_local(task));
     } else {
-        let first_turn = Wait::note(Awaited::Time(Instant::now()));
+        let first_turn = Wait::note(Awaited::Time(clock::mono()));
         glommio::spawn_local(async move {
             drop(first_turn);
             task.await;
@@ -89,7 +89,7 @@ pub async fn sleep(time: Duration) {
         tokio::time::sleep(time).await;
     } else {
         let timer = Timer::new(time);
-        let _wait = Wait::note(Awaited::Time(Instant::now() + time));
+        let _wait = Wait::note(Awaited::Time(clock::mono() + time));
         timer.await;
     }
 }

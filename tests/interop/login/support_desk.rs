@@ -5,10 +5,11 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::process::Command;
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::process::brute_force::bans::is_turned_away;
 use crate::process::limits::silent_clients::connect_from;
+use homing_kit::clock;
 use homing_kit::e2e::{Dovecot, LoginMode, PATIENCE, Site, Version, start_dovecot, wait_until};
 use homing_kit::manual::{block, dovecot_block};
 use homing_kit::standalone::client::Client;
@@ -201,7 +202,7 @@ fn users_at_their_session_limit_page_nobody() {
             !is_ok
         });
     }
-    let began = Instant::now();
+    let began = clock::now();
     while began.elapsed() < Duration::from_secs(QUIET + 4) {
         assert!(CROWD.iter().all(|user| !log_in(user).2));
         let (status, said, _) = desk.0.run(0, &["status", "--check"]);
