@@ -17,8 +17,9 @@ PROBLEM = re.compile(r"\b(Warning|Error|Fatal|Panic): ")
 CORRUPTION = re.compile(r"[Cc]orrupted|Inconsistency|fscking")
 # Warnings that say nothing about a mailbox: of a kicked process, and of a machine that a busy host has held up.
 HARMLESS = re.compile(r"Warning: (Killed with signal 15|Time moved forwards) ")
-# A move of the owner has closed the connection of a guest's backend, which has no file of the mailbox open.
-GUEST_DISCONNECTED = re.compile(r"-guest\d@.*imapc.*(Server disconnected unexpectedly|Disconnected from server)")
+# A move of the owner has closed the connection of a guest's backend, which has no file of the mailbox open. Only
+# guests use imapc, and Dovecot logs some of these lines without the user.
+GUEST_DISCONNECTED = re.compile(r"\bimapc\b.*(Server disconnected unexpectedly|Disconnected from server)")
 KICKED = re.compile(r"\((\d+)\): Warning: Killed with signal 15 ")
 # Dovecot logs a signal in its main loop. A process whose connection is closed, or whose FETCH the signal has failed,
 # may end before that, so its kick is not in the log. The alarm of a lock's timeout is logged as "Timed out".
