@@ -51,11 +51,9 @@ impl Drop for Wait {
 
 /// The task that sleeps for all others. It ends with its executor.
 pub(super) async fn sleep_while_idle() {
-    // The other tasks run first, since nothing is noted before they have.
-    let mut turn = TURN;
     loop {
+        let turn = AWAITED.with_borrow(sleep_until_due);
         Timer::new(turn).await;
-        turn = AWAITED.with_borrow(sleep_until_due);
     }
 }
 

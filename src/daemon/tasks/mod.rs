@@ -52,7 +52,10 @@ impl Tasks {
     pub fn run<T>(self, work: impl Future<Output = T>) -> T {
         match self {
             Tasks::Ring(executor) => executor.run(async {
+                // glommio runs the sleeper at once, before `work` can note a wait.
+                let first_turn = Wait::note(Awaited::Time(clock::mono()));
                 let _sleeper = glommio::spawn_local(idle::sleep_while_idle());
+                drop(first_turn);
                 work.await
             }),
             Tasks::Plain(runtime) => {
