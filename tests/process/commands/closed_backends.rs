@@ -264,6 +264,10 @@ impl Site {
             Effect::Unchanged | Effect::Refused => (false, [Some(0), Some(0)]),
         };
         assert!(!ends || session.is_cut_off(), "{what}");
+        if effect == Effect::Moved {
+            // A failover or a drain goes on after its request. All proxies know of it once one serves at the new backend.
+            drop(self.log_in(1, &known, 1));
+        }
         let mut failing = Vec::new();
         for (user, home) in [known, new].iter().zip(homes) {
             match home {
