@@ -20,6 +20,8 @@ use crate::thread::context::SessionContext;
 
 /// A server that owes its response to a password for this long hangs. Dovecot delays a wrong one by up to 17 s.
 const HUNG: Duration = Duration::from_secs(20);
+/// A graceful move can hold a login for this long: open sessions get 3 s to end, and `director_user_kick_delay` follows.
+const GRACEFUL_MOVE: Duration = Duration::from_secs(5);
 /// A listener for load balancers records one login in this time, so that the others take no lock.
 const LOGIN_SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -31,7 +33,7 @@ impl Login {
         outcomes.record_login(attempt, self.client_ip(), context.now);
         let mailbox_logins = &context.placement.user_table().mailbox_logins;
         mailbox_logins.record(self.session.mailbox(), clock::real());
-        if took > LONG_WAIT && !self.session.is_delay_provokable() {
+        if self.without_move(took) > LONG_WAIT && !self.session.is_delay_provokable() {
             outcomes.record(attempt, UserOutcome::Failed(Fault::Slow), context.now);
         }
         let service = &self.client.service;
@@ -147,6 +149,7 @@ impl Login {
         let waited = self.waited(context);
         let hangs = waited > HUNG && !session.is_delay_provokable();
         let fault = match &self.stalled {
+            Some(_) if self.has_waited_for_move && waited <= LONG_WAIT => None,
             Some(stalled) => (context.placement.user_table().outcomes).fault_of(stalled.reason()),
             None if self.has_backend_error && !session.is_delay_provokable() => {
                 (waited > LONG_WAIT).then_some(Fault::BackendError)
@@ -168,7 +171,16 @@ impl Login {
 
     fn waited(&self, context: &SessionContext<'_>) -> Duration {
         let asked = self.session.asked();
-        asked.map_or(Duration::ZERO, |asked| context.time().saturating_sub(asked))
+        let took = asked.map_or(Duration::ZERO, |asked| context.time().saturating_sub(asked));
+        self.without_move(took)
+    }
+
+    /// The part of a login's time that an ordinary move does not explain. Planned maintenance must not page.
+    fn without_move(&self, took: Duration) -> Duration {
+        match self.has_waited_for_move {
+            true => took.saturating_sub(GRACEFUL_MOVE),
+            false => took,
+        }
     }
 
     fn attempt(&self) -> Attempt {

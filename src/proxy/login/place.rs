@@ -115,6 +115,7 @@ impl Login {
             Ok(UserBackend::Moving) => {
                 self.undecided = Some(Undecided::Place);
                 self.password.step_aside();
+                self.note_move(context);
             }
         }
     }

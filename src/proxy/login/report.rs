@@ -178,6 +178,13 @@ impl Login {
         }
     }
 
+    /// Notes whether it is a move, and not the ring, that keeps the login from its backend.
+    pub(super) fn note_move(&mut self, context: &mut SessionContext<'_>) {
+        self.has_waited_for_move = self.has_waited_for_move
+            || self.obstacle(&self.client.service, context.placement)
+                == Some(Reason::TimedOut(DelayReason::Killing));
+    }
+
     /// What keeps the login from its backend now; `None`: nothing that is known here.
     fn obstacle(&self, service: &Service, placement: &mut Placement) -> Option<Reason> {
         if self.search.pending_gate(&self.session).is_some() {

@@ -85,6 +85,8 @@ pub(crate) struct Login {
     pub(super) entered: Option<SessionGuard>,
     /// Counts it for the status while it has waited for its user's place for long.
     pub(super) stalled: Option<WaitingLoginGuard>,
+    /// The client has waited for a move of its user, which the verdict allows for.
+    pub(super) has_waited_for_move: bool,
     /// The backend has responded to the last try with a temporary failure, other than a user's own limit.
     pub(super) has_backend_error: bool,
     /// The last connect has failed for a lack of this host, such as of source ports.
@@ -131,6 +133,7 @@ impl Login {
             pending: None,
             entered: None,
             stalled: None,
+            has_waited_for_move: false,
             has_backend_error: false,
             lacks_socket: false,
         }))

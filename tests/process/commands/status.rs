@@ -14,6 +14,7 @@ use serde_json::Value;
 use crate::process::rig::stage::{
     BACKEND_PORT, Ground, Stage, http, lone, lone_site, metric, open_to_all, order, without_root,
 };
+use homing_kit::clock;
 use homing_kit::imap_backend::{Backend, OFFER};
 use homing_kit::networks::Network;
 use homing_kit::standalone::client::Client;
@@ -22,6 +23,10 @@ use homing_kit::standalone::{Homing, Site, wait_until};
 
 /// A client that disconnects after this long has waited in vain.
 const GIVES_UP_AFTER: Duration = Duration::from_secs(4);
+/// Logins that wait for moves page only after this long.
+const MOVE_PAGES_AFTER: Duration = Duration::from_secs(10);
+/// The fewest users whose failures page.
+const TWO_USERS: [&str; 2] = ["ann", "bob"];
 
 fn logins(site: &Site) -> Value {
     let status: Value = serde_json::from_str(&http(site, "/api/v1/status")).unwrap();
@@ -54,26 +59,32 @@ fn assert_partly(site: &Site, cause: &str) {
     assert_eq!(http(site, "/readyz"), "ok\n");
 }
 
-/// Runs `test` while ann is being moved. The move does not end until the file `stalled` is removed.
-fn during_stalled_move(test: impl FnOnce(&Stage)) {
+/// Runs `test` while the users are being moved. The moves do not end until the file `stalled` is removed.
+fn during_stalled_moves(users: &[&str], test: impl FnOnce(&Stage)) {
     let stage = Stage::with_offers(&[OFFER; 2], |site| {
         open_to_all(&site);
         let (script, stalled) = (site.path("flush.sh"), site.path("stalled"));
-        let text =
-            format!("#!/bin/sh\n: > {stalled:?}\nwhile [ -e {stalled:?} ]; do sleep 0.2; done\n");
+        let text = format!(
+            "#!/bin/sh\necho >> {stalled:?}\nwhile [ -e {stalled:?} ]; do sleep 0.2; done\n"
+        );
         fs::write(&script, text).unwrap();
         fs::set_permissions(&script, Permissions::from_mode(0o755)).unwrap();
         lone(site)
             .set("director_flush_command", &format!("{script:?}"))
             .set("move_timeout", "\"5 min\"")
     });
-    let other = stage
-        .network
-        .address(if stage.home("ann") == 0 { 12 } else { 11 });
     let site = &stage.homing.site;
     thread::scope(|scope| {
-        scope.spawn(|| order(site, &["move", "ann", &other.to_string()]));
-        wait_until("the flush script runs", || site.path("stalled").exists());
+        for user in users {
+            // This login also makes the client known, so that its failures count for the verdict.
+            let other = stage
+                .network
+                .address(if stage.home(user) == 0 { 12 } else { 11 });
+            scope.spawn(move || order(site, &["move", user, &other.to_string()]));
+        }
+        wait_until("the flush scripts run", || {
+            fs::read(site.path("stalled")).is_ok_and(|lines| lines.len() == users.len())
+        });
         test(&stage);
         let _ = fs::remove_file(site.path("stalled"));
     });
@@ -81,7 +92,7 @@ fn during_stalled_move(test: impl FnOnce(&Stage)) {
 
 #[test]
 fn a_login_that_waits_shows_before_its_timeout_and_only_while_it_waits() {
-    during_stalled_move(|stage| {
+    during_stalled_moves(&["ann"], |stage| {
         let site = &stage.homing.site;
         let (mut client, _) = Client::connect(stage.imap);
         client.send(b"a LOGIN ann secret\r\n");
@@ -102,7 +113,7 @@ fn a_login_that_waits_shows_before_its_timeout_and_only_while_it_waits() {
 
 #[test]
 fn a_client_that_gives_up_on_a_move_is_counted_with_that_cause() {
-    during_stalled_move(|stage| {
+    during_stalled_moves(&["ann"], |stage| {
         let site = &stage.homing.site;
         let (mut client, _) = Client::connect(stage.imap);
         client.send(b"a LOGIN ann secret\r\n");
@@ -115,6 +126,48 @@ fn a_client_that_gives_up_on_a_move_is_counted_with_that_cause() {
             logins(site)["stalled_logins"] == 0
         });
         assert_partly(site, "the user was being moved");
+    });
+}
+
+/// Sends a login for each user, and waits until all have waited for 5 s.
+fn stalled_logins(stage: &Stage, users: &[&str]) -> Vec<Client> {
+    let clients = Vec::from_iter(users.iter().map(|user| {
+        let (mut client, _) = Client::connect(stage.imap);
+        client.send(format!("a LOGIN {user} secret\r\n").as_bytes());
+        client
+    }));
+    wait_until("the logins count as stalled", || {
+        logins(&stage.homing.site)["stalled_logins"] == users.len()
+    });
+    clients
+}
+
+#[test]
+fn logins_that_have_waited_as_long_as_for_a_graceful_move_do_not_page() {
+    during_stalled_moves(&TWO_USERS, |stage| {
+        let (site, began) = (&stage.homing.site, clock::now());
+        let clients = stalled_logins(stage, &TWO_USERS);
+        fs::remove_file(site.path("stalled")).unwrap();
+        for mut client in clients {
+            assert!(client.line().starts_with("a OK"));
+        }
+        // A busy machine may take so long that the page is right.
+        let may_page = began.elapsed() > MOVE_PAGES_AFTER;
+        let (status, verdict) = order(site, &["status", "--check"]);
+        assert!(status == 0 || may_page, "{verdict}");
+    });
+}
+
+#[test]
+fn logins_that_wait_for_a_hung_move_page() {
+    during_stalled_moves(&TWO_USERS, |stage| {
+        let (site, began) = (&stage.homing.site, clock::now());
+        let _clients = stalled_logins(stage, &TWO_USERS);
+        wait_until("the verdict names the moves", || {
+            let (_, verdict) = order(site, &["status", "--check"]);
+            verdict.contains("users who are being moved wait")
+        });
+        assert!(began.elapsed() > MOVE_PAGES_AFTER);
     });
 }
 
