@@ -180,6 +180,9 @@ impl World {
 
     /// Asks a proxy that runs. The ticket tells whether health asks, or an operator.
     pub fn ask_with(&mut self, n: usize, ticket: Ticket, request: &Request) {
+        if let Request::Command(TierCommand::Drain(backend, _)) = request {
+            self.farm.drains.insert(*backend);
+        }
         let asked = PendingCommand {
             at: self.nodes[n].at(n),
             since: self.now,

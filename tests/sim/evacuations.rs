@@ -182,7 +182,8 @@ fn run_fenced(seed: u64, print: bool) -> Outcome {
     narrow(seed, &mut world.options);
     finish(seed, world, |world| {
         world.run_until(30 * SECOND);
-        while world.now < world.options.run && world.violation.is_none() {
+        // The last round ends before the run, since its commands would cross those that follow the run.
+        while world.now + 16 * SECOND < world.options.run && world.violation.is_none() {
             let backend = backend_ip(world.rng.index(world.options.backends));
             let at = world.rng.index(world.options.proxies);
             world.give_command(at, TierCommand::Down(backend));
@@ -230,4 +231,10 @@ fn evacuation_seeds() {
 #[test]
 fn the_latest_move_of_a_serial_drain_is_not_overdue() {
     assert_eq!(run(826, false).violation, None);
+}
+
+/// The drain has left no session, so the backend needs no fence command.
+#[test]
+fn a_backend_that_fails_after_its_drain_goes_down_unfenced() {
+    assert_eq!(run(791, false).violation, None);
 }

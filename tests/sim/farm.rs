@@ -74,6 +74,8 @@ pub struct Farm {
     pub broken: Option<BackendId>,
     /// The backend that an operator has drained, and that has no session left.
     pub drained: Option<BackendId>,
+    /// The backends whose drain an operator has ordered at some time.
+    pub drains: BTreeSet<BackendId>,
     /// The backends that have not worked since they have failed together with another.
     pub failed_together: BTreeSet<BackendId>,
     /// The proxy that gets no clients.

@@ -315,9 +315,13 @@ impl HealthThread {
             }
             Request::Command(TierCommand::Down(backend)) => {
                 check_accused(backend, world);
+                let is_emptied = world.farm.drains.contains(&backend)
+                    && backends[&backend].weight == 0
+                    && world.sessions.values().all(|it| it.backend != backend);
                 let needs_fence = self.health.policy().fence_limit.is_some()
                     && PairRole::serves(backends[&backend].role)
-                    && world.farm.drained != Some(backend);
+                    && world.farm.drained != Some(backend)
+                    && !is_emptied;
                 if needs_fence && !world.farm.fenced.contains(&backend) {
                     world.fail(
                         "S1 fence command",
