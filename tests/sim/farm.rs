@@ -72,8 +72,6 @@ pub struct Farm {
     pub harmless_event: Option<OrdinaryEvent>,
     /// The backend that may be fenced all the same, since it has really failed.
     pub broken: Option<BackendId>,
-    /// The backend that an operator has drained, and that has no session left.
-    pub drained: Option<BackendId>,
     /// The backends whose drain an operator has ordered at some time.
     pub drains: BTreeSet<BackendId>,
     /// The backends that have not worked since they have failed together with another.

@@ -320,7 +320,6 @@ impl HealthThread {
                     && world.sessions.values().all(|it| it.backend != backend);
                 let needs_fence = self.health.policy().fence_limit.is_some()
                     && PairRole::serves(backends[&backend].role)
-                    && world.farm.drained != Some(backend)
                     && !is_emptied;
                 if needs_fence && !world.farm.fenced.contains(&backend) {
                     world.fail(

@@ -114,12 +114,6 @@ impl Site<'_> {
         self.world.ask(0, &Request::Command(drain));
         self.intentions.weights.insert(backend, 0);
         self.pass(30 * SECOND);
-        let is_empty = self
-            .world
-            .sessions
-            .values()
-            .all(|session| session.backend != backend);
-        self.world.farm.drained = is_empty.then_some(backend);
     }
 
     fn drain_and_reboot(&mut self, backend: BackendId) {

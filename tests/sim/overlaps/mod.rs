@@ -256,7 +256,7 @@ impl Staged<'_> {
         if self.site.world.farm.expired_accounts.len() == 1 {
             self.site.world.farm.expired_accounts.clear();
         }
-        if self.site.world.farm.drained.take().is_some() {
+        if self.site.world.farm.drains.remove(&self.disturbed) {
             self.site.give(Command::Weight(10), self.disturbed);
         }
         self.case.is_night = false;
