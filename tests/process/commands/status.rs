@@ -94,11 +94,7 @@ fn during_stalled_moves(users: &[&str], test: impl FnOnce(&Stage)) {
 fn a_login_that_waits_shows_before_its_timeout_and_only_while_it_waits() {
     during_stalled_moves(&["ann"], |stage| {
         let site = &stage.homing.site;
-        let (mut client, _) = Client::connect(stage.imap);
-        client.send(b"a LOGIN ann secret\r\n");
-        wait_until("the login counts as stalled", || {
-            logins(site)["stalled_logins"] == 1
-        });
+        let mut client = stalled_logins(stage, &["ann"]).remove(0);
         assert_partly(
             site,
             "1 login waiting for more than 5 s: the user is being moved",
@@ -115,11 +111,7 @@ fn a_login_that_waits_shows_before_its_timeout_and_only_while_it_waits() {
 fn a_client_that_gives_up_on_a_move_is_counted_with_that_cause() {
     during_stalled_moves(&["ann"], |stage| {
         let site = &stage.homing.site;
-        let (mut client, _) = Client::connect(stage.imap);
-        client.send(b"a LOGIN ann secret\r\n");
-        wait_until("the login counts as stalled", || {
-            logins(site)["stalled_logins"] == 1
-        });
+        let client = stalled_logins(stage, &["ann"]).remove(0);
         drop(client);
         wait_failures(site, "user_moving", 1);
         wait_until("no login is stalled", || {
