@@ -241,15 +241,16 @@ fn the_log_tells_why_an_office_is_locked_out() {
     assert_eq!(said.matches("its address is banned").count(), 1, "{said}");
 
     desk.run(&block("docs/operate/support-desk.md", "bash", "--end"));
-    // Each wrong password delays the next login for longer. The others are sent meanwhile, and so must wait.
-    let logins = ["ann wrong", "ann other", "ben right"].map(|login| {
+    let _guessers = ["wrong", "other", "third"].map(|password| {
         let (mut client, _) = Client::over(connect_from(OFFICE, desk.0.imap(0)));
-        client.send(format!("a LOGIN {login}\r\n").as_bytes());
-        desk.0.proxies[0].wait_said("Login failed");
+        client.send(format!("a LOGIN ann {password}\r\n").as_bytes());
         client
     });
-    let [_wrong, _other, mut ben] = logins;
-    assert!(ben.ask("b NOOP").starts_with("b OK"));
+    // Dovecot rejects them after 2 s. From then on the third delays the address for 6 s more.
+    wait_until("three logins have failed", PATIENCE, || {
+        desk.0.proxies[0].log().matches("Login failed").count() == 3
+    });
+    assert!(desk.log_in(0, OFFICE, "ben right").2);
     desk.0.proxies[0].wait_said("secs behind other logins of its address");
     let said = desk.run(&search);
     assert!(said.contains("of its address: user=<ben>"), "{said}");
