@@ -3,10 +3,12 @@
 //! Memory does not depend on the number of users: each backend, protocol and outcome has a few samples of fixed size.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
 use homing_wire::identity::BackendId;
 use homing_wire::outcomes::{
-    Fault, HOLD, OutcomeRow, SILENT_WINDOW, StoredOnset, UserOutcome, UserSample, WINDOW,
+    Fault, HOLD, MANY_USERS, OutcomeRow, SILENT_WINDOW, StoredOnset, UserOutcome, UserSample,
+    WINDOW,
 };
 
 use crate::failures::{Reason, Trouble};
@@ -139,9 +141,12 @@ impl Slice {
         self.gate
     }
 
-    fn sample(&self, now: Mono) -> UserSample {
-        let age = |&(user, seen): &(u32, Mono)| (user, now.since(seen) / Mono::SECOND);
-        UserSample::new(self.gate.limit, self.users.iter().map(age).collect())
+    /// The users who were seen within `span` before `now`.
+    fn sample(&self, span: Duration, now: Mono) -> UserSample {
+        let users = self.users.iter();
+        let ages = users.map(|&(user, seen)| (user, now.duration_since(seen)));
+        let recent = ages.filter_map(|(user, age)| (age < span).then_some((user, age.as_secs())));
+        UserSample::new(self.gate.limit, recent.collect())
     }
 }
 
@@ -218,10 +223,30 @@ impl ServiceLog {
     }
 
     fn sample(&self, outcome: UserOutcome, seconds: u64, now: Mono) -> UserSample {
+        self.sample_within(outcome, Duration::from_secs(seconds), now)
+    }
+
+    fn sample_within(&self, outcome: UserOutcome, span: Duration, now: Mono) -> UserSample {
         let slices = self.slices.iter().filter(|slice| slice.outcome == outcome);
-        UserSample::union(&Vec::from_iter(
-            slices.map(|slice| slice.sample(now).within(seconds)),
-        ))
+        UserSample::union(&Vec::from_iter(slices.map(|slice| slice.sample(span, now))))
+    }
+
+    /// The time that the row of an outcome covers, `longest` seconds at most.
+    ///
+    /// It is shorter where users are many, so that the recent ones fill the sample. A failure that has left its row
+    /// never returns to it.
+    fn span(&self, outcome: UserOutcome, longest: u64, now: Mono) -> Duration {
+        let limit = Duration::from_secs(longest);
+        if outcome == UserOutcome::Served {
+            return limit;
+        }
+        // From the full second, the rounding of the ages does not depend on the moment of the query.
+        let second = Mono(now.0 - now.0 % Mono::SECOND);
+        let users = self.sample(outcome, longest, second);
+        let enough = (HOLD..longest).find(|&seconds| users.within(seconds).count() >= MANY_USERS);
+        enough.map_or(limit, |seconds| {
+            Duration::from_secs(seconds) + now.duration_since(second)
+        })
     }
 
     fn rows(&self, backend: Option<BackendId>, now: Mono) -> Vec<OutcomeRow> {
@@ -230,8 +255,11 @@ impl ServiceLog {
             if rows.iter().any(|row| row.outcome == outcome) {
                 continue;
             }
-            let period = self.sample(outcome, WINDOW, now).period();
-            rows.push(self.row(backend, outcome, period, now));
+            let longest = match outcome {
+                UserOutcome::Served => self.sample(outcome, WINDOW, now).period(),
+                _ => WINDOW,
+            };
+            rows.push(self.row(backend, outcome, longest, now));
         }
         rows.retain(|row| !row.users.is_empty());
         rows
@@ -256,7 +284,7 @@ impl ServiceLog {
             .collect()
     }
 
-    /// The users who have had the `outcome` within `seconds`.
+    /// The users who have had the `outcome` within `seconds`. Of many failures it has only the recent ones.
     fn row(
         &self,
         backend: Option<BackendId>,
@@ -264,7 +292,8 @@ impl ServiceLog {
         seconds: u64,
         now: Mono,
     ) -> OutcomeRow {
-        let mut users = self.sample(outcome, seconds, now);
+        let span = self.span(outcome, seconds, now);
+        let mut users = self.sample_within(outcome, span, now);
         users.thin(UserSample::CAPACITY);
         let streak = outcome.fault().and_then(|fault| self.faults.get(&fault));
         let lasted = streak.map(|streak| now.since(streak.first) / Mono::SECOND);

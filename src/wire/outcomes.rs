@@ -14,8 +14,10 @@ pub const SILENT_WINDOW: u64 = 600;
 pub const HOLD: u64 = 10;
 /// A backend or listener serves nobody if it has had no success for this many seconds.
 pub const QUIET: u64 = 2 * HOLD;
+/// So many users suffice to judge the shortest period.
+pub const MANY_USERS: u64 = 40;
 /// The periods in seconds that are judged in place of [`WINDOW`], each if it has this many users.
-const SHORT_PERIODS: [(u64, u64); 2] = [(HOLD, 40), (2 * HOLD, 10)];
+const SHORT_PERIODS: [(u64, u64); 2] = [(HOLD, MANY_USERS), (2 * HOLD, 10)];
 
 /// Why the tier has not served a user. Upgrades carry a fault by its position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -1,5 +1,7 @@
 //! The verdict of the tier, from the outcomes that proxies record to its one line.
 
+use std::ops::Range;
+
 use homing_api::verdict::{
     AliasesInForce, Answer, BackendEvidence, BackendUse, Cause, CheckResult, ProxyEvidence,
     ProxyWarning, Standing, TierEvidence, Verdict, judge,
@@ -520,6 +522,72 @@ fn no_page_returns_without_a_new_failure() {
             "{outage}, {pause}, {burst}"
         );
     }
+}
+
+/// The answers of the minute after an `incident` at a quiet site, requested at changing fractions of the second.
+fn answers_after(incident: fn(&Moment<'_>)) -> Vec<Answer> {
+    let stage = quiet_site(incident);
+    let mut model = Model::before(&quiet_site(|_| {}));
+    let mut answers = Vec::from_iter((0..80).map(|turn| {
+        model.lateness = turn % 10 * Mono::SECOND / 10;
+        model.run(&stage, 1).answer.min(Answer::Partly)
+    }));
+    answers.dedup();
+    answers
+}
+
+/// Records outcomes of `users` at the first proxy, so many `millis` after [`ONSET`].
+fn happens(moment: &Moment<'_>, millis: u64, users: Range<usize>, outcomes: &[UserOutcome]) {
+    let time = at(ONSET).after(millis * 1_000_000);
+    if moment.proxy == 0 && time.0.div_ceil(Mono::SECOND) == moment.second {
+        for user in users {
+            let attempt = login(user, backend(1));
+            moment.log.clients.remember(attempt.user, HOME);
+            for &outcome in outcomes {
+                moment.log.record(attempt, outcome, time);
+            }
+        }
+    }
+}
+
+const SERVED: &[UserOutcome] = &[UserOutcome::Served];
+const SLOW: &[UserOutcome] = &[UserOutcome::Served, UserOutcome::Failed(Fault::Slow)];
+const FAILED: &[UserOutcome] = &[UserOutcome::Failed(Fault::BackendError)];
+
+#[test]
+fn no_page_returns_for_failures_just_before_ten_successes() {
+    let answers = answers_after(|moment| {
+        happens(moment, 300, 0..16, SLOW);
+        happens(moment, 800, 16..26, SERVED);
+    });
+    assert_eq!(answers, [Answer::Partly, Answer::Yes]);
+}
+
+#[test]
+fn no_page_returns_for_users_who_have_retried_at_once() {
+    let answers = answers_after(|moment| {
+        happens(moment, 300, 0..4, FAILED);
+        happens(moment, 800, 0..4, SERVED);
+    });
+    assert_eq!(answers, [Answer::Partly, Answer::Yes]);
+}
+
+/// Three users fail, and later `USERS` more. Another backend then serves those, so this one stays quiet.
+fn later_failures_end<const USERS: usize>(moment: &Moment<'_>) {
+    happens(moment, 500, 0..1, SERVED);
+    happens(moment, 5000, 1..4, FAILED);
+    happens(moment, 15_000, 4..4 + USERS, FAILED);
+    for user in (4..4 + USERS).filter(|_| moment.second == ONSET + 18) {
+        let attempt = login(user, backend(0));
+        moment.log.record(attempt, UserOutcome::Served, moment.now);
+    }
+}
+
+#[test]
+fn no_page_returns_for_failures_before_many_that_have_ended() {
+    let expected = [Answer::Yes, Answer::Partly, Answer::Yes];
+    assert_eq!(answers_after(later_failures_end::<10>), expected);
+    assert_eq!(answers_after(later_failures_end::<45>), expected);
 }
 
 #[test]

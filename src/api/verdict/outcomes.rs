@@ -19,6 +19,9 @@ const THRESHOLDS: [(u64, u64); 2] = [(FEWEST_USERS, 20), (20, 5)];
 /// Nearly nobody is served if this many users fail for each one who is.
 pub(super) const FAILING_PER_SERVED: u64 = 10;
 
+/// Ages are whole seconds, so the difference of two varies by this much from one verdict to the next.
+const ROUNDING: u64 = 1;
+
 /// Why failures at a port that may be closed on purpose are only a risk.
 const UNUSED_PORT: &str = "this service has not served anybody yet";
 /// Why failures of names that may be invented are only a risk.
@@ -51,6 +54,30 @@ struct Scope<'a> {
 
 /// The seconds since each sampled user was served, anywhere in the tier. The key is the protocol and the user.
 type LastServed<'a> = BTreeMap<(&'a str, u32), u64>;
+
+/// Decides for how long a failure counts. Only successes and time end one, so it cannot count again.
+struct Lifetime<'a> {
+    last_served: &'a LastServed<'a>,
+    /// A failure counts for at least this many seconds, unless its user has recovered.
+    hold: u64,
+    /// The previous verdict has the fault.
+    is_paging: bool,
+}
+
+impl Lifetime<'_> {
+    /// Whether the failure of a user, `age` seconds ago, still counts. Enough others were served within `horizon`.
+    ///
+    /// A failure counts towards a page that is up at any rounding of the ages at which it could raise one.
+    fn lasts(&self, (protocol, user): (&str, u32), age: u64, horizon: u64) -> bool {
+        let (earlier, later) = match self.is_paging {
+            true => (ROUNDING, 0),
+            false => (0, ROUNDING),
+        };
+        let served = self.last_served.get(&(protocol, user));
+        let has_recovered = served.is_some_and(|served| served + earlier < age);
+        age < HOLD || (age + later < horizon || age < self.hold) && !has_recovered
+    }
+}
 
 /// The users of a scope who have one fault.
 struct Tally<'a> {
@@ -91,7 +118,13 @@ pub(super) fn symptoms<'a>(
             let hold = if is_cleared { 0 } else { scope.silence };
             let paths = scope.broken_paths(fault);
             for scope in paths.iter().chain(paths.is_empty().then_some(&scope)) {
-                let tally = |proof| scope.tally(fault, proof, hold, &last_served, tier.now);
+                let page = Symptom::of_fault(scope.place, Answer::Partly, fault, tier.now);
+                let lifetime = Lifetime {
+                    last_served: &last_served,
+                    hold,
+                    is_paging: goes_on(&page, previous),
+                };
+                let tally = |proof| scope.tally(fault, proof, &lifetime, tier.now);
                 let with_unknown =
                     signs.counts_unknown_names(scope.place, fault, scope.duration(fault));
                 let loosest = if with_unknown {
@@ -304,15 +337,8 @@ impl<'a> Scope<'a> {
         failing.into_iter().map(of_proxy).collect()
     }
 
-    /// Counts the users with the `fault`. A failure counts for at least `hold` seconds, unless its user has recovered.
-    fn tally(
-        &self,
-        fault: Fault,
-        proof: Proof,
-        hold: u64,
-        last_served: &LastServed<'a>,
-        now: u64,
-    ) -> Tally<'a> {
+    /// Counts the users with the `fault`.
+    fn tally(&self, fault: Fault, proof: Proof, lifetime: &Lifetime<'_>, now: u64) -> Tally<'a> {
         let users = |outcome| users_with(outcome, self.rows.iter().copied());
         let served = users(UserOutcome::Served);
         let mut failed = users(UserOutcome::Failed(fault));
@@ -323,16 +349,10 @@ impl<'a> Scope<'a> {
         if proof == Proof::Nothing {
             failed = UserSample::union([&failed, &users(UserOutcome::FailedUnproven(fault))]);
         }
-        // Only successes and time end a failure, so one that has ended cannot count again.
         let horizon = served.horizon();
         let period = UserSample::union([&failed, &served]).period().min(horizon);
-        let has_recovered = |user, age| {
-            last_served
-                .get(&(self.protocol, user))
-                .is_some_and(|served| *served < age)
-        };
-        let failing = failed
-            .filter(|user, age| age < HOLD || age < horizon.max(hold) && !has_recovered(user, age));
+        let failing =
+            failed.filter(|user, age| lifetime.lasts((self.protocol, user), age, horizon));
         let served = served.within(period);
         let stops_logins = !is_delivery(self.protocol)
             && fault != Fault::Slow

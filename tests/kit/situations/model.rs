@@ -343,6 +343,8 @@ fn upgraded(old: &Outcomes) -> Outcomes {
 /// The clock, the proxies' logs and the last verdict.
 pub struct Model {
     now: u64,
+    /// The verdict is requested this many nanoseconds after the full second.
+    pub lateness: u64,
     logs: [Outcomes; 4],
     previous: Option<Verdict>,
 }
@@ -352,6 +354,7 @@ impl Model {
     pub fn before(stage: &Stage) -> Model {
         let mut model = Model {
             now: ONSET - 60,
+            lateness: 0,
             logs: Default::default(),
             previous: None,
         };
@@ -458,6 +461,7 @@ impl Model {
     }
 
     fn evidence(&self, stage: &Stage) -> TierEvidence {
+        let now = Mono(self.now * Mono::SECOND + self.lateness);
         let mut tier = TierEvidence {
             has_deaf_neighbour: stage.has_deaf_neighbour,
             now: self.now,
@@ -472,11 +476,11 @@ impl Model {
                 continue;
             }
             let mut evidence = ProxyEvidence {
-                outcomes: self.logs[index].rows(Mono(self.now * Mono::SECOND)),
-                earlier_outcomes: self.logs[index].earlier_rows(Mono(self.now * Mono::SECOND)),
-                rejected_logins: self.logs[index].rejected_logins(Mono(self.now * Mono::SECOND)),
-                quiet_backends: self.logs[index].quiet_backends(Mono(self.now * Mono::SECOND)),
-                regular_users: self.logs[index].regular_users(Mono(self.now * Mono::SECOND)),
+                outcomes: self.logs[index].rows(now),
+                earlier_outcomes: self.logs[index].earlier_rows(now),
+                rejected_logins: self.logs[index].rejected_logins(now),
+                quiet_backends: self.logs[index].quiet_backends(now),
+                regular_users: self.logs[index].regular_users(now),
                 knows_clients: !self.logs[index].clients.is_empty(),
                 proven_services: self.logs[index].proven_services(),
                 ..state.clone()
@@ -484,16 +488,10 @@ impl Model {
             let passes = |backend: &BackendEvidence| backend.check == CheckResult::Passes;
             let passes_elsewhere = evidence.backends.iter().any(passes);
             for backend in &mut evidence.backends {
-                backend.failing_users = self.logs[index].failing_users(
-                    backend.id,
-                    passes_elsewhere,
-                    Mono(self.now * Mono::SECOND),
-                );
+                backend.failing_users =
+                    self.logs[index].failing_users(backend.id, passes_elsewhere, now);
             }
-            let faults = self.logs[index]
-                .listener_faults
-                .lock()
-                .current(Mono(self.now * Mono::SECOND));
+            let faults = self.logs[index].listener_faults.lock().current(now);
             evidence.warnings.extend(faults.into_iter().map(Into::into));
             tier.proxies.push((proxy, evidence.fit(self.now)));
         }
