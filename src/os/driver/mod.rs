@@ -240,7 +240,7 @@ pub trait Driver {
     /// nor before Linux 6.12.
     fn gather(&mut self, longest: Duration);
 
-    /// Waits until something has happened, for at most so long.
+    /// Waits until something has happened, for at most so long. It may return earlier without an event.
     ///
     /// # Errors
     /// The kernel refuses to wait.

@@ -53,6 +53,14 @@ pub enum Sending {
     Own,
 }
 
+/// The events of a socket that wake an idle thread from epoll. A greater one includes the lesser ones.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Interest {
+    Nothing,
+    Input,
+    InputAndOutput,
+}
+
 pub struct Slot {
     pub fd: OwnedFd,
     pub owner: u32,
@@ -85,6 +93,7 @@ pub struct Slot {
     pub sending: Sending,
     /// The kernel reports this only if something is left of it.
     pub tried: bool,
+    pub in_epoll: Interest,
     pub out: Option<Box<Outbox>>,
 }
 
@@ -109,6 +118,7 @@ impl Slot {
             detaching: false,
             sending: Sending::Nothing,
             tried: false,
+            in_epoll: Interest::Nothing,
             out: None,
         }
     }
@@ -160,6 +170,7 @@ pub struct Listener {
     /// Connections since the watch began.
     pub accepted: u32,
     pub leaving: bool,
+    pub in_epoll: Interest,
 }
 
 #[test]

@@ -148,31 +148,18 @@ def check_large_transfer(user: str, tls: str) -> None:
         assert imap.fetch("*", "BODY.PEEK[]")[1][0][1] == message, f"the message differs, with TLS {tls}"
 
 
-def iowait_share(proxy: Proxy) -> float:
-    """Of the time without work. The guest has no disk, so all iowait is the proxy's."""
+def check_iowait(user: str, proxy: Proxy) -> None:
+    """The guest has no disk, so all iowait is the proxy's."""
     def ticks() -> tuple[int, int]:
         idle, iowait = proxy.guest.run("head -n 1 /proc/stat").split()[4:6]
         return int(idle), int(iowait)
 
-    before = ticks()
-    time.sleep(5)
-    idle, iowait = (now - then for now, then in zip(ticks(), before, strict=True))
+    with log_in(user, "implicit"):
+        before = ticks()
+        time.sleep(5)
+        idle, iowait = (now - then for now, then in zip(ticks(), before, strict=True))
     print(f"iowait of an idle proxy: {iowait} of {idle + iowait} ticks without work", flush=True)
-    return iowait / (idle + iowait)
-
-
-def check_iowait(proxy: Proxy) -> None:
-    """Where the kernel leaves io_uring no way around iowait, the log must say so, and its remedy must work."""
-    if "as iowait" in proxy.log():
-        assert iowait_share(proxy) > 0.5, "the log names a fault that this kernel does not have"
-        proxy.configure(f'io_driver = "epoll"\n{SETTINGS}{LISTENERS}')
-        proxy.upgrade()
-        share = iowait_share(proxy)
-        proxy.configure(SETTINGS + LISTENERS)
-        proxy.upgrade()
-    else:
-        share = iowait_share(proxy)
-    assert share < 0.1, "an idle proxy shows its CPUs as waiting for I/O"
+    assert iowait < 0.1 * (idle + iowait), "an idle proxy shows its CPUs as waiting for I/O"
 
 
 def check_wake_up(user: str) -> None:
@@ -262,7 +249,7 @@ def check(name: str, directory: Path) -> None:
         proxy.start()
         try:
             check_promises(platform, proxy)
-            check_iowait(proxy)
+            check_iowait(user, proxy)
             check_protocols(user, directory)
             check_wake_up(user)
             for tls in ("implicit", "none"):

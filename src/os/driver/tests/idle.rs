@@ -1,22 +1,26 @@
 //! A thread that has slept for a while.
 
+use std::os::unix::net::UnixStream;
 use std::thread;
 
 use super::*;
 
 /// Longer than a thread lingers in its ring.
-const PAUSE: Duration = Duration::from_millis(20);
+const PAUSE: Duration = Duration::from_millis(50);
 const LONGEST: Duration = Duration::from_mins(1);
 
 /// The next event, without the short waits that would hide a missed wake-up.
 fn after_long_waits(rig: &mut Rig) -> Event {
     let began = clock::mono();
-    let event = (0..100).find_map(|_| {
-        rig.io.wait(LONGEST).unwrap();
-        rig.io.next()
+    let event = (0..1000).find_map(|_| {
+        let event = rig.io.next();
+        if event.is_none() {
+            rig.io.wait(LONGEST).unwrap();
+        }
+        let waited = clock::mono().duration_since(began);
+        assert!(waited < LONGEST, "{}: it was not woken", rig.name);
+        event
     });
-    let waited = clock::mono().duration_since(began);
-    assert!(waited < LONGEST, "{}: it was not woken", rig.name);
     event.expect(rig.name)
 }
 
@@ -27,7 +31,7 @@ fn a_line_and_a_wake_up_each_end_the_sleep() {
         let waker = rig.wake.as_fd().try_clone_to_owned().unwrap();
         let mut waker = std::fs::File::from(waker);
         // Some lines come just when the thread goes to sleep.
-        for pause in (0..12).map(|turn| PAUSE * turn / 32).chain([PAUSE]) {
+        for pause in [0, 2, 3, 4, 5, 6, 50].map(Duration::from_millis) {
             rig.read(sock);
             thread::scope(|scope| {
                 scope.spawn(|| {
@@ -45,5 +49,64 @@ fn a_line_and_a_wake_up_each_end_the_sleep() {
             });
             rig.wake.clear();
         }
+    });
+}
+
+/// The event that `act` causes, when the thread is asleep.
+fn woken_by(rig: &mut Rig, act: impl FnOnce() + Send) -> Event {
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            thread::sleep(PAUSE);
+            act();
+        });
+        after_long_waits(rig)
+    })
+}
+
+#[test]
+fn a_client_that_connects_ends_the_sleep() {
+    both(|mut rig| {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        listener.set_nonblocking(true).unwrap();
+        let address = listener.local_addr().unwrap();
+        rig.io.listen(3, listener.into());
+        for _ in 0..2 {
+            let event = woken_by(&mut rig, || drop(TcpStream::connect(address).unwrap()));
+            assert!(matches!(event, Event::Accepted(3, _)), "{event:?}");
+        }
+    });
+}
+
+#[test]
+fn room_for_waiting_bytes_ends_the_sleep() {
+    both(|mut rig| {
+        let (sock, mut peer) = rig.pair(1);
+        // By now the socket is watched for input alone.
+        for _ in 0..2 {
+            rig.io.wait(PAUSE).unwrap();
+        }
+        rig.flood(sock);
+        let event = woken_by(&mut rig, || peer.read_exact(&mut vec![0; FLOOD]).unwrap());
+        assert!(matches!(event, Event::Sent(1)), "{event:?}");
+    });
+}
+
+#[test]
+fn room_for_a_splice_ends_the_sleep() {
+    both(|mut rig| {
+        let (from, mut sender) = rig.pair(1);
+        let (to, mut receiver) = UnixStream::pair().unwrap();
+        to.set_nonblocking(true).unwrap();
+        let mut filler = to.try_clone().unwrap();
+        let to = rig.io.adopt(to.into(), 2).unwrap();
+        sender.write_all(b"ab").unwrap();
+        rig.io.await_splice(from, to);
+        assert!(matches!(rig.next(), Event::Readable(1)), "{}", rig.name);
+        assert_eq!(rig.io.splice(from, to, 1), 1, "{}", rig.name);
+        let writes = (0..100_000).map_while(|_| filler.write(&[0; 4096]).ok());
+        let mut unread = vec![0; 1 + writes.sum::<usize>()];
+        rig.io.await_splice(from, to);
+        let event = woken_by(&mut rig, || receiver.read_exact(&mut unread).unwrap());
+        assert!(matches!(event, Event::Readable(1)), "{event:?}");
     });
 }

@@ -34,8 +34,8 @@ struct Rig {
     reads_ahead: bool,
 }
 
-fn on_eventfd(wake: BorrowedFd<'_>) -> io::Result<Any> {
-    Ok(Box::new(uring::UringDriver::on_eventfd(wake)?))
+fn with_idle_sleep(wake: BorrowedFd<'_>) -> io::Result<Any> {
+    Ok(Box::new(uring::UringDriver::with_idle_sleep(wake)?))
 }
 
 fn both(test: fn(Rig)) {
@@ -44,7 +44,7 @@ fn both(test: fn(Rig)) {
         ("epoll", by_epoll, false),
         ("io_uring", by_io_uring, false),
         ("io_uring ahead", by_io_uring, true),
-        ("io_uring with an eventfd", on_eventfd, false),
+        ("io_uring before Linux 6.15", with_idle_sleep, false),
     ];
     let available = if io_uring_is_refused() {
         &drivers[..1]

@@ -26,14 +26,14 @@ use std::time::Duration;
 use homing_wire::wiping::Secret;
 use io_uring::squeue::{Entry, Flags};
 use io_uring::types::{CancelBuilder, Fd, SubmitArgs, Timespec};
-use io_uring::{EnterFlags, IoUring, cqueue, opcode};
+use io_uring::{EnterFlags, IoUring, Parameters, cqueue, opcode};
 use slab::Slab;
 use socket2::SockAddr;
 
 use super::buffers::{Buffers, Piece};
 use super::outbox::Outbox;
 use super::pipe::Pipe;
-use super::slot::{Listener, Operation, Sending, Slot};
+use super::slot::{Interest, Listener, Operation, Sending, Slot};
 use super::{Detached, Dials, Driver, Event, MOST_WAITING, Sock, hang_up, too_late, unread};
 use crate::wiping_allocator::make_slot;
 use crate::{clock, sandbox};
@@ -41,7 +41,7 @@ use homing_wire::time::Mono;
 use parking::Parking;
 use receive_count::ReceiveCount;
 use receives::Early;
-use sleep::Sleep;
+use sleep::IdleSleep;
 
 /// Most that is handed to the kernel in one call; more takes another one.
 const ENTRIES: u32 = 1024;
@@ -58,7 +58,8 @@ pub struct UringDriver {
     wake: OwnedFd,
     /// The kernel waits for a wake-up.
     wakes: bool,
-    sleep: Sleep,
+    /// `None`: the kernel can wait in the ring without iowait.
+    idle_sleep: Option<IdleSleep>,
     slots: Slab<Slot>,
     listeners: BTreeMap<usize, Listener>,
     /// Nothing is accepted until then.
@@ -108,20 +109,20 @@ pub struct UringDriver {
 impl UringDriver {
     /// Makes a driver, which belongs to the thread that waits first.
     pub fn new(wake: BorrowedFd<'_>) -> io::Result<UringDriver> {
-        UringDriver::with_sleep(wake, Sleep::new)
+        UringDriver::with_sleep(wake, Parameters::is_feature_no_iowait)
     }
 
     /// A driver that sleeps as on a kernel before 6.15.
     #[cfg(test)]
-    pub fn on_eventfd(wake: BorrowedFd<'_>) -> io::Result<UringDriver> {
-        UringDriver::with_sleep(wake, Sleep::on_eventfd)
+    pub fn with_idle_sleep(wake: BorrowedFd<'_>) -> io::Result<UringDriver> {
+        UringDriver::with_sleep(wake, |_| false)
     }
 
     fn with_sleep(
         wake: BorrowedFd<'_>,
-        sleep: fn(&mut IoUring) -> io::Result<Sleep>,
+        has_no_iowait: fn(&Parameters) -> bool,
     ) -> io::Result<UringDriver> {
-        let mut ring = IoUring::builder()
+        let ring = IoUring::builder()
             .setup_single_issuer()
             .setup_defer_taskrun()
             .setup_submit_all()
@@ -129,15 +130,19 @@ impl UringDriver {
             .setup_cqsize(COMPLETIONS)
             .build(ENTRIES)?;
         let buffers = Buffers::new(&ring)?;
-        let sleep = sleep(&mut ring)?;
+        let wake = wake.try_clone_to_owned()?;
+        let idle_sleep = match has_no_iowait(ring.params()) {
+            true => None,
+            false => Some(IdleSleep::new(wake.as_fd())?),
+        };
         sandbox::restrict_ring(&ring);
         Ok(UringDriver {
             ring,
             buffers,
             enabled: false,
-            wake: wake.try_clone_to_owned()?,
+            wake,
             wakes: false,
-            sleep,
+            idle_sleep,
             slots: Slab::new(),
             listeners: BTreeMap::new(),
             full: None,
@@ -173,6 +178,9 @@ impl UringDriver {
     }
 
     fn push(&mut self, entry: Entry, data: u64) {
+        if let Some(idle_sleep) = &mut self.idle_sleep {
+            idle_sleep.note_operation(data);
+        }
         self.later.push_back(entry.user_data(data));
         self.hand_over();
     }
@@ -327,16 +335,13 @@ impl UringDriver {
         Ok(())
     }
 
-    /// One call of the ring. `gathers`: for how many microseconds the first completion does not end the wait.
-    fn submit_and_wait(
-        &self,
-        longest: Duration,
-        gathers: u32,
-        flags: EnterFlags,
-    ) -> io::Result<()> {
+    /// One call of the ring. While events gather, the first completion does not end the wait.
+    fn submit_and_wait(&self, longest: Duration, flags: EnterFlags) -> io::Result<()> {
         let time = Timespec::from(longest);
-        let count = if gathers > 0 { COMPLETIONS } else { 1 };
-        let args = SubmitArgs::new().timespec(&time).min_wait_usec(gathers);
+        let count = if self.gathers > 0 { COMPLETIONS } else { 1 };
+        let args = SubmitArgs::new()
+            .timespec(&time)
+            .min_wait_usec(self.gathers);
         let submitter = self.ring.submitter();
         submitted(submitter.submit_with_args_and_flags(count as usize, &args, flags)).map(drop)
     }
@@ -381,6 +386,7 @@ impl Driver for UringDriver {
             watched: false,
             accepted: 0,
             leaving: false,
+            in_epoll: Interest::Nothing,
         };
         self.listeners.insert(number, listener);
         if self.full.is_none() {
@@ -604,8 +610,8 @@ impl Driver for UringDriver {
         }
         self.tick();
         self.hand_over();
-        let is_idle = self.pending.is_empty() && self.sent.is_empty();
-        if is_idle && self.dying.is_empty() && self.ready.is_empty() {
+        let has_no_event = self.pending.is_empty() && self.sent.is_empty();
+        if has_no_event && self.dying.is_empty() && self.ready.is_empty() {
             let longest = match self.starved.is_empty() {
                 true => self.dials.shorten(longest, self.full),
                 // No completion says that buffers are free again.

@@ -1,154 +1,169 @@
 //! Lets an idle thread sleep without showing its CPU as waiting for disks.
 //!
 //! The kernel counts a wait in io_uring as iowait. From Linux 6.15 on a flag prevents that. On older kernels a thread
-//! waits there only for [`LINGER`] after its last event, and then sleeps on an eventfd that the ring signals. A poll of
-//! the ring's own descriptor would miss deferred work.
+//! waits there only for [`LINGER`] after its last operation. It then sleeps in epoll, on the sockets themselves, and
+//! returns to the ring as soon as one has an event. Only a socket that is open during such a sleep is added to epoll.
 //!
-//! Some stable kernels delay that signal by an RCU grace period, and Linux 6.12.117 gives it only once. So it is tested
-//! first. Where it fails the thread waits in the ring, and shows iowait.
+//! The ring cannot wake the thread. A poll of its descriptor misses deferred work, and stable kernels delay the signal
+//! on its eventfd by an RCU grace period. Linux 6.12.117 even gives that signal only once.
 
-use std::io::{self, Write};
-use std::os::fd::{AsFd, AsRawFd};
-use std::os::unix::net::UnixStream;
-use std::sync::LazyLock;
-use std::sync::atomic::{Ordering, fence};
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
 
-use io_uring::types::Fd;
-use io_uring::{EnterFlags, IoUring, opcode};
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll, ppoll};
+use io_uring::EnterFlags;
+use nix::errno::Errno;
+use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
+use slab::Slab;
 
-use super::UringDriver;
-use crate::wake::Wake;
+use super::{Interest, Operation, Sending, Slot, Sock, UringDriver};
 
 /// Longer than a backend takes for a usual command, so that a thread with work makes no further system call.
 const LINGER: Duration = Duration::from_millis(4);
+/// Longer than a tick of the kernel. A shorter timeout is the CPU's next timer, and reprograms it at each wait.
+const BUSY_LINGER: Duration = Duration::from_millis(20);
+/// After this many waits without a pause a thread is busy, and lingers for [`BUSY_LINGER`].
+const BUSY_WAITS: u32 = 64;
+/// Sockets that are added to epoll in one turn, which takes a millisecond or two.
+const MOST_ADDED: usize = 1024;
+/// Events that are read in one turn.
+const MOST_EVENTS: usize = 256;
+const WORD_BITS: usize = u64::BITS as usize;
 
-static CAN_SLEEP_ON_EVENTFD: LazyLock<bool> = LazyLock::new(|| {
-    let can_sleep = signals_at_once().unwrap_or(false);
-    if !can_sleep {
-        tracing::info!(
-            "this kernel shows the idle time of io_uring as iowait: ignore that, or set io_driver = \"epoll\""
-        );
-    }
-    can_sleep
-});
-
-/// Whether a ring signals deferred work on its eventfd before the write that causes it returns, also a second time.
-fn signals_at_once() -> io::Result<bool> {
-    let mut builder = IoUring::builder();
-    let mut ring: IoUring = builder
-        .setup_single_issuer()
-        .setup_defer_taskrun()
-        .build(2)?;
-    let signal = Wake::new()?;
-    ring.submitter()
-        .register_eventfd(signal.as_fd().as_raw_fd())?;
-    for _ in 0..2 {
-        let (mut writer, reader) = UnixStream::pair()?;
-        let entry = opcode::PollAdd::new(Fd(reader.as_raw_fd()), libc::POLLIN as u32).build();
-        // SAFETY: a poll points to no memory.
-        unsafe { ring.submission().push(&entry) }.map_err(io::Error::other)?;
-        ring.submit()?;
-        signal.clear();
-        writer.write_all(b"x")?;
-        let watched = &mut [PollFd::new(signal.as_fd(), PollFlags::POLLIN)];
-        if poll(watched, PollTimeout::ZERO)? == 0 {
-            return Ok(false);
-        }
-        ring.submit_and_wait(1)?;
-        ring.completion().for_each(drop);
-    }
-    Ok(true)
+/// Where an idle thread sleeps, on a kernel that cannot wait in io_uring without iowait.
+pub(super) struct IdleSleep {
+    /// Entries are edge-triggered, and never removed. One that outlives its descriptor only causes needless wake-ups.
+    epoll: Epoll,
+    /// A bit for each socket that has begun an operation since the last sleep.
+    used: Vec<u64>,
+    /// Nothing has begun or completed for a while, and `epoll` watches all that the ring waits for.
+    is_idle: bool,
+    /// The waits in the ring since the last pause.
+    waits: u32,
 }
 
-/// How a driver sleeps.
-pub(super) enum Sleep {
-    /// In the ring, with `IORING_ENTER_NO_IOWAIT`.
-    InRing,
-    /// In the ring, as iowait.
-    AsIowait,
-    /// On an eventfd, once the thread is idle.
-    OnEventfd {
-        signal: Wake,
-        /// The last wait has brought no completion.
-        is_idle: bool,
-    },
-}
-
-impl Sleep {
-    /// The best way that the kernel has. Call it before the ring is restricted.
-    pub fn new(ring: &mut IoUring) -> io::Result<Sleep> {
-        if ring.params().is_feature_no_iowait() {
-            Ok(Sleep::InRing)
-        } else if *CAN_SLEEP_ON_EVENTFD {
-            Sleep::on_eventfd(ring)
-        } else {
-            Ok(Sleep::AsIowait)
-        }
-    }
-
-    pub fn on_eventfd(ring: &mut IoUring) -> io::Result<Sleep> {
-        let signal = Wake::new()?;
-        ring.submitter()
-            .register_eventfd(signal.as_fd().as_raw_fd())?;
-        ring.completion().disable_eventfd();
-        Ok(Sleep::OnEventfd {
-            signal,
+impl IdleSleep {
+    pub fn new(wake: BorrowedFd<'_>) -> io::Result<IdleSleep> {
+        let sleep = IdleSleep {
+            epoll: Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?,
+            used: Vec::new(),
             is_idle: false,
-        })
+            waits: 0,
+        };
+        sleep.watch(wake, &mut Interest::Nothing, Interest::Input)?;
+        Ok(sleep)
+    }
+
+    /// The ring gets an entry with this user `data`.
+    pub fn note_operation(&mut self, data: u64) {
+        self.is_idle = false;
+        if let Operation::Connect | Operation::Receive | Operation::Send = Operation::of(data) {
+            let at = Sock(data as u32).at();
+            if self.used.len() <= at / WORD_BITS {
+                self.used.resize(at / WORD_BITS + 1, 0);
+            }
+            self.used[at / WORD_BITS] |= 1 << (at % WORD_BITS);
+        }
+    }
+
+    /// Raises the `current` interest in `fd` to the `wanted` one.
+    fn watch(&self, fd: impl AsFd, current: &mut Interest, wanted: Interest) -> nix::Result<()> {
+        if wanted <= *current {
+            return Ok(());
+        }
+        let mut flags = EpollFlags::EPOLLIN | EpollFlags::EPOLLET;
+        flags.set(EpollFlags::EPOLLOUT, wanted == Interest::InputAndOutput);
+        let mut event = EpollEvent::new(flags, 0);
+        match self.epoll.add(&fd, event) {
+            Err(Errno::EEXIST) => self.epoll.modify(fd, &mut event)?,
+            added => added?,
+        }
+        *current = wanted;
+        Ok(())
+    }
+
+    /// Watches the sockets that were used. False: some are left for a later turn.
+    fn watch_used(&mut self, slots: &mut Slab<Slot>) -> bool {
+        let mut added = 0;
+        for word in 0..self.used.len() {
+            while self.used[word] != 0 {
+                let bit = self.used[word].trailing_zeros() as usize;
+                if let Some(slot) = slots.get_mut(word * WORD_BITS + bit) {
+                    let wanted = interest(slot);
+                    added += usize::from(wanted > slot.in_epoll);
+                    if added > MOST_ADDED
+                        || self.watch(&slot.fd, &mut slot.in_epoll, wanted).is_err()
+                    {
+                        return false;
+                    }
+                }
+                self.used[word] &= !(1 << bit);
+            }
+        }
+        true
+    }
+
+    /// After an event or an interruption the thread lingers again: epoll may learn of an event before the ring does.
+    fn sleep(&mut self, longest: Duration) {
+        let millis = longest.as_micros().div_ceil(1000);
+        let timeout = EpollTimeout::try_from(millis).unwrap_or(EpollTimeout::MAX);
+        let events = &mut [EpollEvent::empty(); MOST_EVENTS];
+        self.is_idle = self.epoll.wait(events, timeout) == Ok(0);
+    }
+
+    /// Counts a wait in the ring, and returns its timeout.
+    fn next_linger(&mut self) -> Duration {
+        self.waits = self.waits.saturating_add(1);
+        match self.waits > BUSY_WAITS {
+            true => BUSY_LINGER,
+            false => LINGER,
+        }
+    }
+}
+
+/// The events that end the operations of a socket. A send that is only tried never waits.
+fn interest(slot: &Slot) -> Interest {
+    match slot.dialling || !matches!(slot.sending, Sending::Nothing) && !slot.tried {
+        true => Interest::InputAndOutput,
+        false => Interest::Input,
     }
 }
 
 impl UringDriver {
     /// Submits all entries, and waits for completions, for `longest` at most. It may return earlier without any.
     pub(super) fn submit_and_sleep(&mut self, longest: Duration) -> io::Result<()> {
-        let wait = |flags| self.submit_and_wait(longest, self.gathers, flags);
-        let is_idle = match self.sleep {
-            Sleep::InRing => return wait(EnterFlags::NO_IOWAIT),
-            Sleep::AsIowait => return wait(EnterFlags::empty()),
-            Sleep::OnEventfd { is_idle, .. } => is_idle,
+        let Some(idle_sleep) = &mut self.idle_sleep else {
+            return self.submit_and_wait(longest, EnterFlags::NO_IOWAIT);
         };
-        let linger = match is_idle && longest > LINGER {
-            true => Duration::ZERO,
-            false => longest.min(LINGER),
-        };
-        if !linger.is_zero() || longest.is_zero() {
-            self.submit_and_wait(linger, self.gathers, EnterFlags::empty())?;
+        if idle_sleep.is_idle {
+            // The ring is left to the next turn. After a stall, the owner must check its lease before a send goes on.
+            idle_sleep.sleep(longest);
+            return Ok(());
         }
-        if longest > linger && self.ring.completion().is_empty() {
-            self.ring.completion().enable_eventfd();
-            let slept = self.sleep_on_eventfd(longest - linger);
-            self.ring.completion().disable_eventfd();
-            if slept? {
-                self.submit_and_wait(Duration::ZERO, 0, EnterFlags::empty())?;
-            }
-        }
-        if let Sleep::OnEventfd { is_idle, .. } = &mut self.sleep {
-            *is_idle = self.ring.completion().is_empty();
+        let linger = idle_sleep.next_linger();
+        self.submit_and_wait(longest.min(linger), EnterFlags::empty())?;
+        if longest >= linger && self.ring.completion().is_empty() {
+            self.prepare_sleep();
         }
         Ok(())
     }
 
-    /// Returns whether the kernel has deferred work for this thread. The eventfd must be enabled.
-    fn sleep_on_eventfd(&mut self, longest: Duration) -> io::Result<bool> {
-        // The kernel signals only the first piece of deferred work. So all must be done that came without a signal.
-        fence(Ordering::SeqCst);
-        self.submit_and_wait(Duration::ZERO, 0, EnterFlags::empty())?;
-        let Sleep::OnEventfd { signal, .. } = &self.sleep else {
-            return Ok(false);
+    /// Adds to epoll what the ring waits for. While anything is missing there, the thread stays in the ring.
+    fn prepare_sleep(&mut self) {
+        let Some(sleep) = &mut self.idle_sleep else {
+            return;
         };
-        if !self.ring.completion().is_empty() {
-            return Ok(false);
-        }
-        // Within a write to another eventfd, the kernel puts its signal off for an RCU grace period.
-        let mut watched =
-            [signal.as_fd(), self.wake.as_fd()].map(|fd| PollFd::new(fd, PollFlags::POLLIN));
-        // After an interruption the ring may have work too.
-        let has_work = ppoll(&mut watched, Some(longest.into()), None) != Ok(0);
-        if watched[0].any() == Some(true) {
-            signal.clear();
-        }
-        Ok(has_work)
+        let mut listeners = self.listeners.values_mut();
+        let has_listeners =
+            listeners.all(|it| (sleep.watch(&it.fd, &mut it.in_epoll, Interest::Input)).is_ok());
+        sleep.is_idle = has_listeners && sleep.watch_used(&mut self.slots);
+        sleep.waits = 0;
+    }
+
+    /// Lets room in `sock` end a sleep, for an operation of another socket. False: that has failed.
+    pub(super) fn watch_output(&mut self, sock: Sock) -> bool {
+        let Slot { fd, in_epoll, .. } = &mut self.slots[sock.at()];
+        let watch = |it: &IdleSleep| it.watch(fd, in_epoll, Interest::InputAndOutput).is_ok();
+        self.idle_sleep.as_ref().is_none_or(watch)
     }
 }

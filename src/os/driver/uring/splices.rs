@@ -21,6 +21,9 @@ impl UringDriver {
             false => (&slot.fd, libc::POLLIN),
         };
         let entry = opcode::PollAdd::new(Fd(fd.as_raw_fd()), events as u32).build();
+        if events == libc::POLLOUT && !self.watch_output(to) {
+            return self.read(from);
+        }
         let slot = &mut self.slots[from.at()];
         (slot.asked, slot.reading, slot.is_polled) = (true, true, true);
         self.push(entry, Operation::Receive.on(from.0));
