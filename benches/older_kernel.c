@@ -1,4 +1,4 @@
-/* Preloaded into Homing, makes it sleep as on Linux before 6.15: io_uring_setup no longer offers a wait without iowait. */
+/* Preloaded into Homing, makes it sleep as on Linux before 6.15: io_uring offers no wait without iowait. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <linux/io_uring.h>
