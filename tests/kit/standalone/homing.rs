@@ -179,7 +179,7 @@ pub fn without_root(site: Site) -> Site {
     }
 }
 
-/// A user ID without an account, for the proxies of this test.
+/// The user ID of this test's proxies. Under root it is one without an account, and else that of the test.
 ///
 /// Newer kernels charge an io_uring to its user, and the default 8 MiB of locked memory hold five proxies. If all tests
 /// had one user, most of them would serve by epoll.
@@ -189,7 +189,10 @@ pub fn serving_user() -> u32 {
         // Nextest runs each test in a process, and cargo in a thread. A container has no IDs above 65535.
         static USER: u32 = 40_000 + (std::process::id() + TESTS.fetch_add(1, Ordering::Relaxed)) % 20_000;
     }
-    USER.with(|user| *user)
+    match nix::unistd::geteuid() {
+        own if own.is_root() => USER.with(|user| *user),
+        own => own.as_raw(),
+    }
 }
 
 /// Lets the user who serves read and write in the directory.

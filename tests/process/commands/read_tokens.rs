@@ -26,9 +26,7 @@ fn commands_work_at_all_proxies_while_a_read_token_polls_one() {
         .configure(|settings, _| {
             let tokens = settings.path("tokens");
             fs::set_permissions(&tokens, Permissions::from_mode(0o600)).unwrap();
-            if nix::unistd::geteuid().is_root() {
-                chown(&tokens, Some(serving_user()), None).unwrap();
-            }
+            chown(&tokens, Some(serving_user()), None).unwrap();
             settings
         })
         .start();

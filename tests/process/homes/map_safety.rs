@@ -58,6 +58,9 @@ fn a_dispute_outlasts_the_other_proxy_until_the_maps_are_equal_or_one_is_confirm
     let new = "@x old\nann@x new\ndan@x new\n";
     fs::write(tier.path("map1"), new).unwrap();
     give(&tier.proxies[1], &["user-map", "--reload"]);
+    wait_until("the other proxy has learnt of the new map", || {
+        log_in(&tier, "dan@x").contains("[UNAVAILABLE]")
+    });
     assert_eq!(tier.home("dan@x"), None);
     tier.proxies[1].kill();
     wait_until("the status says so", || {
