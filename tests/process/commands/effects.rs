@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::Write;
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, TcpStream};
 
 use homing_kit::e2e::backend_address;
 use homing_kit::standalone::client::Client;
@@ -13,7 +13,7 @@ use homing_kit::tier::{IMAP_PORT, Tier};
 use serde_json::json;
 
 use crate::process::brute_force::bans::is_turned_away;
-use crate::process::rig::stage::request;
+use crate::process::rig::stage::{checked_port, request};
 
 /// New users of one sample. Their names are fixed, and so is their backend in a given hash ring.
 const SAMPLE: usize = 60;
@@ -74,9 +74,7 @@ fn new_users_go_to_the_backends_that_the_commands_have_put_into_service() {
 #[test]
 fn a_held_backend_gets_users_although_its_check_fails_until_it_is_released() {
     let builder = Tier::builder().imap_backends(5);
-    let listen = |number| {
-        TcpListener::bind((backend_address(builder.site(), number), CHECKED_PORT)).unwrap()
-    };
+    let listen = |number| checked_port((backend_address(builder.site(), number), CHECKED_PORT));
     let mut checked = Vec::from_iter((0..5).map(listen));
     let tier = builder.tcp_check(CHECKED_PORT, "fall = 1").start();
     let users = NewUsers::default();

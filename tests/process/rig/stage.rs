@@ -1,7 +1,7 @@
 //! A Homing with a listener for mail clients, and its backends.
 
 use std::io::{Read, Write};
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener};
 use std::os::unix::net::UnixStream;
 use std::process::Output;
 use std::thread::JoinHandle;
@@ -82,6 +82,13 @@ pub fn order(site: &Site, words: &[&str]) -> (i32, String) {
 pub fn begin_order(site: &Site, words: &[&str]) -> JoinHandle<Output> {
     let mut command = site.admin_command(words);
     std::thread::spawn(move || command.output().expect("the program"))
+}
+
+/// A port that passes TCP checks until it is dropped. Nobody accepts them, so its queue must hold all of a slow test.
+pub fn checked_port(address: impl Into<SocketAddr>) -> TcpListener {
+    let listener = TcpListener::bind(address.into()).unwrap();
+    socket2::SockRef::from(&listener).listen(4096).unwrap();
+    listener
 }
 
 /// An operator's command that succeeds.

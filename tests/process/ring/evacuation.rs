@@ -1,6 +1,6 @@
 //! A backend with many users is down, and another proxy flushes it.
 
-use std::sync::mpsc;
+use std::sync::{Arc, Barrier, mpsc};
 use std::thread;
 
 use crate::process::rig::lmtp_backend::{codes, connect, envelope, lmtp_ring, send};
@@ -58,18 +58,23 @@ fn idle_clients_are_disconnected_before_the_flush_reaches_their_users() {
     let (hit, others): (Vec<_>, Vec<_>) = names.iter().partition(is_hit);
     let mut others = Vec::from_iter(others.iter().map(|name| tier.log_in(0, name)));
     let (sender, disconnected) = mpsc::channel();
+    // The clients' timeouts begin only after all logins, however long those take.
+    let all_are_in = Arc::new(Barrier::new(hit.len() + 1));
     for name in hit {
         let (sender, address, name) = (sender.clone(), tier.imap(0), name.clone());
+        let all_are_in = Arc::clone(&all_are_in);
+        let (logged_in, login) = mpsc::channel();
         thread::spawn(move || {
             let mut client = Client::log_in(address, &name);
-            sender
-                .send(false)
-                .and_then(|()| sender.send(client.is_cut_off()))
+            logged_in.send(()).unwrap();
+            all_are_in.wait();
+            sender.send(client.is_cut_off())
         });
-        assert_eq!(disconnected.recv(), Ok(false));
+        login.recv().unwrap();
     }
     drop(sender);
     tier.answer(1, &["down", &tier.backend(0)]);
+    all_are_in.wait();
     begin_order(&tier.proxies[1].site, &["flush", &tier.backend(0)]);
     assert_eq!(Vec::from_iter(disconnected.iter().take(105)), [true; 105]);
     assert!(

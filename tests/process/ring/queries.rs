@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use crate::process::rig::stage::{http, list, metric};
+use crate::process::rig::stage::{checked_port, http, list, metric};
 use homing_kit::e2e::backend_address;
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::{wait_for, wait_until};
@@ -21,7 +21,7 @@ fn start() -> (Tier, [Option<TcpListener>; COUNT]) {
     let builder = Tier::builder().proxies(COUNT).imap_backends(COUNT);
     let checked = std::array::from_fn(|backend| {
         let ip = backend_address(builder.site(), backend);
-        Some(TcpListener::bind((ip, CHECK_PORT)).unwrap())
+        Some(checked_port((ip, CHECK_PORT)))
     });
     let tier = builder
         .set("director_user_kick_delay", "\"0 s\"")
