@@ -254,7 +254,8 @@ fn a_thousand_recipients_get_one_copy_each_and_the_next_must_wait() {
 #[test]
 fn five_hundred_connections_have_their_messages_under_way_at_once() {
     let (size, users) = (size(20_000, 2 * MB), users(0..500));
-    let proxy = Measured::start(20, 4096, &[]);
+    // The hash may give one backend more than the default of 50.
+    let proxy = Measured::start(20, 4096, &[("lmtp_backend_max_connections", "500")]);
     let envelope = |user| proxy.envelope(user, size);
     let mut clients: Vec<Client> = users.chunks(1).map(envelope).collect();
     clients.iter_mut().for_each(|it| send_text(it, size));
