@@ -60,17 +60,20 @@ fn a_descriptor_that_its_owner_keeps() {
         peer.write_all(b"unread").unwrap();
         assert!(matches!(rig.next(), Event::Readable(4)), "{}", rig.name);
         // Neither what was told nor what nobody watches any more keeps the thread awake.
-        let sleeps = |rig: &mut Rig| {
-            (0..6).any(|_| {
+        // Only the sleep of older kernels takes more than one wait to begin.
+        let waits = if rig.name == OLDER_KERNEL { 6 } else { 1 };
+        let sleeps = |rig: &mut Rig, waits: usize| {
+            (0..waits).any(|_| {
                 let start = clock::mono();
                 rig.io.wait(Duration::from_millis(60)).unwrap();
                 assert!(rig.io.next().is_none(), "{}", rig.name);
                 clock::mono().since(start) > 40_000_000
             })
         };
-        assert!(sleeps(&mut rig) && sleeps(&mut rig), "{}", rig.name);
+        assert!(sleeps(&mut rig, waits), "{}", rig.name);
+        assert!(sleeps(&mut rig, 1), "{}", rig.name);
         rig.io.close(sock);
-        assert!(sleeps(&mut rig), "{}", rig.name);
+        assert!(sleeps(&mut rig, waits.max(2)), "{}", rig.name);
         drop(ours);
     });
 }

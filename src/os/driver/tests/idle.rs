@@ -33,30 +33,23 @@ fn a_line_and_a_wake_up_each_end_the_sleep() {
         // Some lines come just when the thread goes to sleep.
         for pause in [0, 2, 3, 4, 5, 6, 50].map(Duration::from_millis) {
             rig.read(sock);
-            thread::scope(|scope| {
-                scope.spawn(|| {
-                    thread::sleep(pause);
-                    peer.write_all(b"a NOOP\r\n").unwrap();
-                });
-                assert!(matches!(after_long_waits(&mut rig), Event::Received(1)));
-            });
-            thread::scope(|scope| {
-                scope.spawn(|| {
-                    thread::sleep(pause);
-                    waker.write_all(&1u64.to_ne_bytes()).unwrap();
-                });
-                assert!(matches!(after_long_waits(&mut rig), Event::Woken));
-            });
+            let line = || peer.write_all(b"a NOOP\r\n").unwrap();
+            assert!(matches!(
+                woken_by(&mut rig, pause, line),
+                Event::Received(1)
+            ));
+            let wake = || waker.write_all(&1u64.to_ne_bytes()).unwrap();
+            assert!(matches!(woken_by(&mut rig, pause, wake), Event::Woken));
             rig.wake.clear();
         }
     });
 }
 
-/// The event that `act` causes, when the thread is asleep.
-fn woken_by(rig: &mut Rig, act: impl FnOnce() + Send) -> Event {
+/// The event that `act` causes, after the thread has waited for `pause`.
+fn woken_by(rig: &mut Rig, pause: Duration, act: impl FnOnce() + Send) -> Event {
     thread::scope(|scope| {
         scope.spawn(|| {
-            thread::sleep(PAUSE);
+            thread::sleep(pause);
             act();
         });
         after_long_waits(rig)
@@ -71,7 +64,9 @@ fn a_client_that_connects_ends_the_sleep() {
         let address = listener.local_addr().unwrap();
         rig.io.listen(3, listener.into());
         for _ in 0..2 {
-            let event = woken_by(&mut rig, || drop(TcpStream::connect(address).unwrap()));
+            let event = woken_by(&mut rig, PAUSE, || {
+                drop(TcpStream::connect(address).unwrap())
+            });
             assert!(matches!(event, Event::Accepted(3, _)), "{event:?}");
         }
     });
@@ -86,7 +81,9 @@ fn room_for_waiting_bytes_ends_the_sleep() {
             rig.io.wait(PAUSE).unwrap();
         }
         rig.flood(sock);
-        let event = woken_by(&mut rig, || peer.read_exact(&mut vec![0; FLOOD]).unwrap());
+        let event = woken_by(&mut rig, PAUSE, || {
+            peer.read_exact(&mut vec![0; FLOOD]).unwrap()
+        });
         assert!(matches!(event, Event::Sent(1)), "{event:?}");
     });
 }
@@ -106,7 +103,9 @@ fn room_for_a_splice_ends_the_sleep() {
         let writes = (0..100_000).map_while(|_| filler.write(&[0; 4096]).ok());
         let mut unread = vec![0; 1 + writes.sum::<usize>()];
         rig.io.await_splice(from, to);
-        let event = woken_by(&mut rig, || receiver.read_exact(&mut unread).unwrap());
+        let event = woken_by(&mut rig, PAUSE, || {
+            receiver.read_exact(&mut unread).unwrap()
+        });
         assert!(matches!(event, Event::Readable(1)), "{event:?}");
     });
 }

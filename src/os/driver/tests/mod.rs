@@ -25,6 +25,9 @@ const PATIENCE: u64 = 30 * Mono::SECOND;
 /// More than the kernel keeps for a socket whose buffer is small.
 const FLOOD: usize = 192 << 10;
 
+/// The name of the driver that sleeps in epoll when it is idle.
+const OLDER_KERNEL: &str = "io_uring before Linux 6.15";
+
 /// A driver with what it was told.
 struct Rig {
     io: Any,
@@ -44,7 +47,7 @@ fn both(test: fn(Rig)) {
         ("epoll", by_epoll, false),
         ("io_uring", by_io_uring, false),
         ("io_uring ahead", by_io_uring, true),
-        ("io_uring before Linux 6.15", with_idle_sleep, false),
+        (OLDER_KERNEL, with_idle_sleep, false),
     ];
     let available = if io_uring_is_refused() {
         &drivers[..1]
