@@ -233,8 +233,8 @@ impl ServiceLog {
 
     /// The time that the row of an outcome covers, `longest` seconds at most.
     ///
-    /// It is shorter where users are many, so that the recent ones fill the sample. A failure that has left its row
-    /// never returns to it.
+    /// A row of failures covers only its latest [`MANY_USERS`] users, and [`HOLD`] seconds at least. So recent users
+    /// fill the sample, and a failure that has left the row never returns to it.
     fn span(&self, outcome: UserOutcome, longest: u64, now: Mono) -> Duration {
         let limit = Duration::from_secs(longest);
         if outcome == UserOutcome::Served {

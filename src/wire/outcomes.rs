@@ -14,7 +14,7 @@ pub const SILENT_WINDOW: u64 = 600;
 pub const HOLD: u64 = 10;
 /// A backend or listener serves nobody if it has had no success for this many seconds.
 pub const QUIET: u64 = 2 * HOLD;
-/// So many users suffice to judge the shortest period.
+/// The number of users from which a sample of [`HOLD`] seconds is large enough for a verdict.
 pub const MANY_USERS: u64 = 40;
 /// The periods in seconds that are judged in place of [`WINDOW`], each if it has this many users.
 const SHORT_PERIODS: [(u64, u64); 2] = [(HOLD, MANY_USERS), (2 * HOLD, 10)];

@@ -536,7 +536,7 @@ fn answers_after(incident: fn(&Moment<'_>)) -> Vec<Answer> {
     answers
 }
 
-/// Records outcomes of `users` at the first proxy, so many `millis` after [`ONSET`].
+/// Records outcomes of `users` at the first proxy, `millis` milliseconds after [`ONSET`].
 fn happens(moment: &Moment<'_>, millis: u64, users: Range<usize>, outcomes: &[UserOutcome]) {
     let time = at(ONSET).after(millis * 1_000_000);
     if moment.proxy == 0 && time.0.div_ceil(Mono::SECOND) == moment.second {

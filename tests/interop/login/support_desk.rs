@@ -241,7 +241,7 @@ fn the_log_tells_why_an_office_is_locked_out() {
     assert_eq!(said.matches("its address is banned").count(), 1, "{said}");
 
     desk.run(&block("docs/operate/support-desk.md", "bash", "--end"));
-    let _guessers = ["wrong", "other", "third"].map(|password| {
+    let _failed_logins = ["wrong", "other", "third"].map(|password| {
         let (mut client, _) = Client::over(connect_from(OFFICE, desk.0.imap(0)));
         client.send(format!("a LOGIN ann {password}\r\n").as_bytes());
         client
