@@ -171,10 +171,8 @@ class Job:
 
 @contextlib.contextmanager
 def started(job: Job) -> Iterator[tuple[Running, Backend]]:
-    settings = subprocess.run([job.program, "settings"], check=True, capture_output=True, text=True).stdout
     more = 'user = "nobody"\n' if os.geteuid() == 0 else ""
-    # Older programs have no sandbox.
-    if "| `sandbox` |" in settings and not job.tool.allows_sandbox:
+    if not job.tool.allows_sandbox:
         more += "sandbox = false\n"
     backend = Backend(proxy_rig.BACKENDS[0])
     text = CONFIG.format(backend=proxy_rig.BACKENDS[0], port=backend.port, driver=job.tool.driver, more=more,

@@ -1,4 +1,4 @@
-//! `homing import-dovecot` beside the program that knows best: Dovecot's own doveconf.
+//! `homing config import` beside the program that knows best: Dovecot's own doveconf.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -95,7 +95,7 @@ fn change(file: &Path, notes: &str) {
 /// Imports a configuration: the settings, and the notes.
 fn import(config: &Path, words: &[&str]) -> (String, String) {
     let output = Command::new(HOMING)
-        .arg("import-dovecot")
+        .args(["config", "import"])
         .args(words)
         .arg(config)
         .output()

@@ -334,7 +334,7 @@ def homing(program: str, servers: list[str], settings: str = "") -> Iterator[Non
 
 def order(program: str, *words: str) -> list[dict[str, object]]:
     """What a command of operators answers. Raises Failure if it fails."""
-    command = [program, words[0], "--config", str(SETTINGS), "--json", *words[1:]]
+    command = [program, "--config", str(SETTINGS), "--json", *words]
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE, check=False)
     if done.returncode != 0:
         raise Failure(f"homing {' '.join(words)}: {done.stderr}")
@@ -425,7 +425,7 @@ def is_healthy(stage: Stage) -> None:
     """health checks of both protocols find the server well"""
 
     def states() -> list[object]:
-        return [check["state"] for check in order(stage.program, "health")]
+        return [check["state"] for check in order(stage.program, "backend", "health")]
 
     wait_until("two checks say 'up'", lambda: states() == ["up", "up"])
 
@@ -572,15 +572,15 @@ def large(stage: Stage) -> None:
 
 
 def kick(stage: Stage) -> None:
-    """`homing sessions` lists a session, and `homing kick` ends it and no other"""
+    """`homing user sessions` lists a session, and `homing kick` ends it and no other"""
     ann, ben = imap_in(PROXY, ANN), imap_in(PROXY, BEN)
-    found = order(stage.program, "sessions", ANN.name)
+    found = order(stage.program, "user", "sessions", "--local", ANN.name)
     shown = [(session["user"], session["protocol"], session["backend"]) for session in found]
     must_be("ann's sessions", shown, [(ANN.name, "imap", stage.server)])
     order(stage.program, "kick", ANN.name)
     must_be("what ann reads", ann.sock.recv(1), b"")
     must_be("ben's NOOP", ben.noop()[0], "OK")
-    must_be("ann's sessions", order(stage.program, "sessions", ANN.name), [])
+    must_be("ann's sessions", order(stage.program, "user", "sessions", "--local", ANN.name), [])
 
 
 def quiet(stage: Stage) -> None:
@@ -725,7 +725,7 @@ def lmtp_is_healthy(stage: Stage) -> None:
     """the default check of LMTP finds the server well"""
 
     def states() -> set[object]:
-        return {check["state"] for check in order(stage.program, "health") if check["check"] == "lmtp-24"}
+        return {check["state"] for check in order(stage.program, "backend", "health") if check["check"] == "lmtp-24"}
 
     wait_until("the checks say 'up'", lambda: states() == {"up"})
 
@@ -745,7 +745,8 @@ def beside_dovecot(stage: Stage) -> None:
     cyrus, dovecot = (set(imap_in(PROXY, user).capability()[1][0].decode().upper().split()) for user in (BEN, CLEO))
     must_be("what only one has", [bool(cyrus - dovecot), bool(dovecot - cyrus)], [True, True])
     must_be("offers that one lacks", before & (cyrus ^ dovecot), set())
-    wait_until("six checks say 'up'", lambda: [it["state"] for it in order(stage.program, "health")] == ["up"] * 6)
+    wait_until("six checks say 'up'",
+               lambda: [it["state"] for it in order(stage.program, "backend", "health")] == ["up"] * 6)
 
 
 LMTP_LISTENER = f'[[listener]]\ntype = "lmtp"\naddress = "{PROXY}:24"\nallow = ["127.0.0.0/8"]'

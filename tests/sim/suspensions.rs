@@ -74,7 +74,7 @@ impl World {
         self.ask(n, &Request::Record(change));
     }
 
-    /// What `homing suspend` and `homing resume` wait for.
+    /// What `homing user suspend` and `homing user resume` wait for.
     fn is_confirmed(&self, user: usize, is_suspended: bool) -> bool {
         (0..self.options.proxies).all(|n| {
             let records = self.records(n);

@@ -26,7 +26,7 @@ impl Hardened {
             .gid
             .as_raw();
         let dir = tempfile::tempdir().unwrap();
-        let example = homing(&["example", "hardened.toml"], "").ok();
+        let example = homing(&["config", "example", "hardened.toml"], "").ok();
         let example = example
             .replace("/etc/homing", &text(dir.path()))
             .replace("/var/lib/homing", &text(&dir.path().join("var")))

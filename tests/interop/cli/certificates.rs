@@ -1,4 +1,4 @@
-//! `homing ring certificates`, and what two proxies with its certificates say of them.
+//! `homing proxy certificates`, and what two proxies with its certificates say of them.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -85,7 +85,7 @@ fn proxies_know_each_other_by_certificates_of_the_command() {
     let dir = text(&site.path().join("ring"));
     let [one, two] = [1, 2].map(|number| site.address(number).to_string());
     let made = homing(
-        &["ring", "certificates", "--days", "10", &dir, &one, &two],
+        &["proxy", "certificates", "--days", "10", &dir, &one, &two],
         "",
     )
     .ok();
@@ -148,7 +148,7 @@ fn a_running_ring_gets_certificates() {
     };
     assert_eq!(are_encrypted(&proxies), [false, false]);
     let [one, two] = [1, 2].map(|number| site.address(number).to_string());
-    homing(&["ring", "certificates", &dir, &one, &two], "").ok();
+    homing(&["proxy", "certificates", &dir, &one, &two], "").ok();
     for (number, proxy) in (1..).zip(&proxies) {
         let old = fs::read_to_string(proxy.settings()).expect("settings");
         let new = tls_settings(&site, number, &dir) + "director_ring_tls_required = false\n" + &old;
@@ -167,7 +167,7 @@ fn one_certificate_is_renewed_at_a_time() {
     let site = Site::new();
     let dir = text(&site.path().join("ring"));
     let certificates = |words: &[&str]| {
-        let words = [&["ring", "certificates", &dir], words].concat();
+        let words = [&["proxy", "certificates", &dir], words].concat();
         homing(&words, "")
     };
     certificates(&[]).failed(75);
@@ -201,7 +201,7 @@ fn one_certificate_is_renewed_at_a_time() {
 
     certificates(&["director1"]).failed(64);
     let other = text(&site.path().join("other"));
-    homing(&["ring", "certificates", &other, "10.1.0.2"], "").ok();
+    homing(&["proxy", "certificates", &other, "10.1.0.2"], "").ok();
     fs::copy(format!("{other}/ca.pem"), format!("{dir}/ca.pem")).expect("a copy");
     let said = certificates(&renew).failed(64);
     assert!(said.contains("is not the CA certificate of"), "{said}");

@@ -171,8 +171,8 @@ fn options_before_the_command_hide_no_mistake() {
     for words in [
         &["statu"][..],
         &["ring", "statu"],
-        &["plan", "ad", "10.0.0.1"],
-        &["health", "hol", "10.0.0.1"],
+        &["backend", "ad", "10.0.0.1"],
+        &["backend", "health", "hol", "10.0.0.1"],
         &["--colour", "status"],
     ] {
         let plain = homing(words, "").failed(64);
@@ -219,7 +219,7 @@ fn a_missing_command_is_named() {
             &["-c", "homing.toml", "ring"],
             "homing ring [OPTIONS] <COMMAND>",
         ),
-        (&["plan", "-v"], "homing plan [OPTIONS] <COMMAND>"),
+        (&["backend", "-v"], "homing backend [OPTIONS] <COMMAND>"),
     ] {
         let said = homing(words, "").failed(64);
         let cause = format!("there is no command in 'homing {}'", words.join(" "));

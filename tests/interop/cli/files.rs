@@ -113,7 +113,7 @@ fn all_readers_take_files_as_editors_save_them() {
 
 #[test]
 fn the_list_of_examples_has_two_columns() {
-    let (status, said) = run("homing", &["example"]);
+    let (status, said) = run("homing", &["config", "example"]);
     assert_eq!(status, Some(0), "{said}");
     let lines: Vec<_> = said.lines().collect();
     let name = |line: &&str| line.find(' ').expect("a description");
@@ -121,7 +121,7 @@ fn the_list_of_examples_has_two_columns() {
     for line in lines {
         let (before, after) = line.split_at(width);
         assert!(before.ends_with("  ") && !after.starts_with(' '), "{said}");
-        let (status, text) = run("homing", &["example", before.trim_end()]);
+        let (status, text) = run("homing", &["config", "example", before.trim_end()]);
         assert!(status == Some(0) && !text.is_empty(), "{before}");
     }
 }

@@ -39,12 +39,12 @@ fn nobody_panics_when_no_more_is_read() {
     let (config, state) = (text(&config), golden("state/stamped.state"));
     let director = golden("import/alone6.conf");
     for (words, status) in [
-        (&["settings"][..], 0),
+        (&["config", "explain"][..], 0),
         (&["state", &state], 0),
         (&["state", "--json", &state], 0),
         (&["completions", "bash"], 0),
         (&["check", "--can-start", "-c", &config], 0),
-        (&["import-dovecot", &director], 0),
+        (&["config", "import", &director], 0),
         (&["check", "-c", "/nowhere"], 78),
         (&["state", "/nowhere"], 78),
         (&["status", "-a", "/nowhere"], 75),

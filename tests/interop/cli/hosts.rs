@@ -192,7 +192,10 @@ fn no_line_wraps_on_a_terminal(kind: DirectorKind) {
             .output();
         String::from_utf8(run.expect("script of bsdutils").stdout).expect("text")
     };
-    let plan = format!("plan down {}", stand.backend(11));
+    let plan = format!(
+        "backend disable {} --keep-users --dry-run",
+        stand.backend(11)
+    );
     for arguments in ["status", "ring status", "map", &plan] {
         let said = terminal(arguments);
         let is_fit = |line: &str| line.trim_end().chars().count() <= 80;

@@ -57,9 +57,20 @@ fn loads(plan: &Value) -> BTreeMap<String, u64> {
         .collect()
 }
 
+/// The dry run of the change that one of doveadm's verbs makes.
+fn dry_run<'w>(words: &[&'w str]) -> Vec<&'w str> {
+    let command: &[&str] = match words[0] {
+        "update" => &["weight"],
+        "up" => &["enable"],
+        "down" => &["disable", "--keep-users"],
+        _ => &words[..1],
+    };
+    [&["backend"], command, &words[1..], &["--dry-run"]].concat()
+}
+
 /// Plans a change, makes it, flushes with doveadm, and compares.
 fn plan_and_do(stand: &Stand, words: &[&str]) -> Value {
-    let plan = stand.json(&[&["plan"], words].concat());
+    let plan = stand.json(&dry_run(words));
     let before = stand.users();
     stand.homing(words).ok();
     assert_eq!(stand.users(), before, "{words:?}: active users stay");
@@ -113,7 +124,7 @@ fn a_plan_tells_who_would_be_forgotten_and_what_a_flush_does_today(kind: Directo
     let [first, second, unknown] = [11, 12, 99].map(|it| stand.backend(it));
     let before = stand.users();
     let on_first = before.iter().filter(|(_, at)| *at == first).count();
-    let plan = stand.json(&["plan", "remove", &first]);
+    let plan = stand.json(&dry_run(&["remove", &first]));
     assert_eq!(
         flows(&plan, "forgotten"),
         Pairs::from([((first.clone(), second.clone()), on_first as u64)])
@@ -129,10 +140,10 @@ fn a_plan_tells_who_would_be_forgotten_and_what_a_flush_does_today(kind: Directo
 
     // Now they are where a flush would find them wrong, should the first come back.
     stand.homing(&["add", &first]).ok();
-    let plan = stand.json(&["plan", "add", &first]);
+    let plan = stand.json(&dry_run(&["add", &first]));
     assert_eq!(plan["flush_without_change"], on_first);
     assert_eq!(flows(&plan, "new_users"), Pairs::new());
-    let text = stand.homing(&["plan", "down", &first]).ok();
+    let text = stand.homing(&dry_run(&["down", &first])).ok();
     assert!(
         text.starts_with(&format!("Plan: down {first}. Nothing was changed.\n")),
         "{text}"
@@ -144,8 +155,10 @@ fn a_plan_tells_who_would_be_forgotten_and_what_a_flush_does_today(kind: Directo
         "{text}"
     );
 
-    stand.homing(&["plan", "down", &unknown]).failed(68);
-    stand.homing(&["plan", "add", &first, "1001"]).failed(75);
-    stand.homing(&["plan", "add", "-t", "x", &first]).failed(75);
+    stand.homing(&dry_run(&["down", &unknown])).failed(68);
+    stand.homing(&dry_run(&["add", &first, "1001"])).failed(75);
+    stand
+        .homing(&dry_run(&["add", "-t", "x", &first]))
+        .failed(75);
     assert_eq!(stand.users(), after);
 }

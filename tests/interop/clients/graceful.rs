@@ -189,21 +189,26 @@ fn drain_and_leave(load: &Load, site: &Site, proxies: &[Homing; 2]) {
     let [old, new] = [0, 1].map(|number| backend_address(site, number).to_string());
     load.wait_for_rounds();
     homing(&proxies[0], &["add", &new]);
-    homing(&proxies[0], &["drain", &old, "--gentle", "10 min"]);
+    homing(
+        &proxies[0],
+        &["backend", "drain", &old, "--within", "10 min"],
+    );
     wait_until("the backend is empty", 2 * PATIENCE, || {
         load.wait_for_rounds();
-        let status = homing(&proxies[0], &["drain", "--status", &old, "--json"]);
-        let drains: Value = serde_json::from_str(&status).expect("JSON");
-        drains[0]["state"] == "done"
+        let list = homing(&proxies[0], &["backend", "list", "--local", "--json"]);
+        let backends: Vec<Value> = serde_json::from_str(&list).expect("JSON");
+        backends
+            .iter()
+            .any(|row| row["address"] == old && row["drain"]["state"] == "done")
     });
     for proxy in proxies {
         // With a session in progress, which the command must not cut.
         wait_until("a session", PATIENCE, || {
-            homing(proxy, &["sessions", "--json"]).contains("\"protocol\"")
+            homing(proxy, &["user", "sessions", "--local", "--json"]).contains("\"protocol\"")
         });
         homing(proxy, &["leave", "--gentle", "10 min"]);
         load.wait_for_rounds();
-        homing(proxy, &["join"]);
+        homing(proxy, &["proxy", "resume"]);
     }
 }
 

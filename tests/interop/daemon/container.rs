@@ -239,7 +239,10 @@ fn a_pod_without_rights_serves_follows_its_secret_and_keeps_its_state() {
     let mut idle = Client::log_in(pod.address(1143), "ann");
     let hook = block("docs/start/install.md", "preStop", "drain").replace("20s", "3s");
     pod.exec(&homing, hook.trim().trim_start_matches("homing "));
-    assert_eq!(pod.exec(&homing, "sessions --json").trim(), "[]");
+    assert_eq!(
+        pod.exec(&homing, "user sessions --local --json").trim(),
+        "[]"
+    );
     wait_until("the client is disconnected", || idle.is_cut_off());
     let refused = TcpStream::connect(pod.address(1143)).unwrap_err();
     assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);

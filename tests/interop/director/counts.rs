@@ -131,7 +131,9 @@ fn sessions_that_survive_are_counted() {
     // The user's new logins go elsewhere, and the old session does not end: no success.
     let said = homing_ends(&tier, &["move", "moves", &target], 70);
     assert_eq!(fate(&said), [Some(0), Some(1)], "{said}");
-    let drain = ["drain", &emptied, "--rate", "1000", "--wait"];
+    let drain = [
+        "backend", "drain", &emptied, "--now", "--rate", "1000", "--wait",
+    ];
     let said = homing_ends(&tier, &drain, 70);
     assert_eq!(
         (&said[0]["state"], &said[0]["users_left"]),

@@ -327,7 +327,7 @@ fn a_block_puts_homing_in_the_place_of_dovecots_director() {
     let before = homes(&tier);
     let file = tier.proxy.config();
     let output = Command::new(HOMING)
-        .args(["import-dovecot", "--dovecot-service"])
+        .args(["config", "import", "--dovecot-service"])
         .arg(&file)
         .output()
         .expect("homing");

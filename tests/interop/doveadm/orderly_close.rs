@@ -215,9 +215,9 @@ fn every_end_of_a_session_ends_its_process(version: Version, link: BackendSecuri
     let by = |line: &'static str| move |_client| rig.command(line);
     thread::scope(|scope| {
         scope.spawn(|| rig.leaves("moved", by("move moved NEW")));
-        scope.spawn(|| rig.leaves("graceful", by("move --gentle 20 graceful NEW")));
+        scope.spawn(|| rig.leaves("graceful", by("user move --within 20 graceful NEW")));
         scope.spawn(|| rig.stays("kicked", by("kick kicked")));
-        scope.spawn(|| rig.stays("suspended", by("suspend suspended")));
+        scope.spawn(|| rig.stays("suspended", by("user suspend suspended")));
         scope.spawn(|| rig.stays("closed", drop));
         scope.spawn(|| rig.stays("hasty", |mut client| client.send("DONE\r\nd LOGOUT\r\n")));
         scope.spawn(|| {
@@ -227,7 +227,7 @@ fn every_end_of_a_session_ends_its_process(version: Version, link: BackendSecuri
             });
         });
     });
-    rig.leaves("drained", by("drain OLD --rate 100 --wait"));
+    rig.leaves("drained", by("backend drain OLD --now --rate 100 --wait"));
     rig.command("update OLD 100");
     rig.leaves("failover", |_client| {
         rig.command("down OLD");
@@ -238,7 +238,7 @@ fn every_end_of_a_session_ends_its_process(version: Version, link: BackendSecuri
         rig.command("leave --gentle 1");
         client.ask("", "until the end");
     });
-    rig.command("join");
+    rig.command("proxy resume");
     rig.stays("stopped", |_client| {
         rig.tier.proxies[0].signal(Signal::SIGTERM);
         rig.tier.proxies[0].wait_said("stopped");

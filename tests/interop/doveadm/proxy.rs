@@ -351,7 +351,7 @@ fn begin_save(tier: &MixedBackends, user: &str) -> PlainClient {
     let mut client = script(tier);
     client.send(&format!("\t{user}\tsave\nSubject: slow\n"));
     wait_until("the command is a session", PATIENCE, || {
-        let sessions = tier.list("sessions");
+        let sessions = tier.list("user sessions --local");
         sessions
             .iter()
             .any(|it| it["protocol"] == "doveadm" && it["command"] == "save")
@@ -364,7 +364,10 @@ fn a_move_an_upgrade_and_leave_wait_for_a_command() {
     let mut tier = MixedBackends::start(|it| it);
     let ann = RESIDENTS[0];
     let mut saving = begin_save(&tier, ann);
-    assert!(tier.give(&["sessions", "--wide"]).contains("doveadm save"));
+    assert!(
+        tier.give(&["user", "sessions", "--local", "--wide"])
+            .contains("doveadm save")
+    );
     let mut moving = tier.command(&["move", ann, &tier.backend(1)]);
     let mut moving = moving.stdout(Stdio::null()).spawn().expect("it starts");
     let mut quota = PlainClient::connect_with(tier.quota_status(), "\n");
@@ -406,7 +409,7 @@ fn a_flush_waits_for_a_new_user(tier: &MixedBackends) {
     wait_until("the user is entered", PATIENCE, || {
         tier.users() == RESIDENTS.len() + 1
     });
-    let sessions = tier.list("sessions");
+    let sessions = tier.list("user sessions --local");
     let backend = sessions[0]["backend"].as_str().expect("an address");
     let at = (0..2).find(|&at| backend.starts_with(&tier.backend(at)));
     let (at, backend) = at.map(|at| (at, tier.backend(at))).expect("a backend");
@@ -469,11 +472,11 @@ fn dovecots_auth_names_the_users_of_commands_and_quota_checks() {
         [11, 12].map(|host| TcpListener::bind((tier.site.address(host), port)).expect("a port"));
     quota.send(&format!("recipient={}\n\n", OTHERS[0]));
     wait_until("the check is a session", PATIENCE, || {
-        tier.list("sessions").len() == 1
+        tier.list("user sessions --local").len() == 1
     });
     let old = tier.homing.succeed();
     wait_until("the new process has looked after it", PATIENCE, || {
-        let sessions = tier.list("sessions");
+        let sessions = tier.list("user sessions --local");
         sessions
             .iter()
             .any(|it| it["idle_seconds"].as_u64() >= Some(2))

@@ -18,13 +18,13 @@ fn states_that_were_set_by_hand_stay_until_they_are_released() {
     let [first, second] = [0, 1].map(|number| tier.backend_ip(number));
     homing.wait_state(second, "imap", "up");
     // Held up, and bad.
-    tier.answer(0, &["health", "hold", &first.to_string()]);
+    tier.answer(0, &["backend", "health", "hold", &first.to_string()]);
     mocks[0].be(Mood::Wedged);
     homing.wait_state(first, "imap", "down");
     sleep(A_WHILE);
     assert!(homing.down().is_empty());
     assert_eq!(homing.health(first, "imap").reason, "manual override");
-    tier.answer(0, &["health", "release", &first.to_string()]);
+    tier.answer(0, &["backend", "health", "release", &first.to_string()]);
     homing.wait_down(first, true);
     // Down by poolmon while health has it down already: its state is poolmon's from then on.
     homing.say_and_leave(&format!("HOST-DOWN\t{first}\nHOST-FLUSH\t{first}\n"));
@@ -42,7 +42,7 @@ fn states_that_were_set_by_hand_stay_until_they_are_released() {
     tier.answer(0, &["down", &second.to_string()]);
     sleep(A_WHILE);
     assert!(homing.is_down(second));
-    tier.answer(0, &["health", "release", &second.to_string()]);
+    tier.answer(0, &["backend", "health", "release", &second.to_string()]);
     homing.wait_down(second, false);
 }
 
@@ -83,7 +83,7 @@ fn rows_say_what_is_so() {
     wait_until("it says so", PATIENCE, || {
         homing.health(first, "imap").decision == "down"
     });
-    let (code, text, _) = tier.run(0, &["health"]);
+    let (code, text, _) = tier.run(0, &["backend", "health"]);
     assert_eq!(code, 0, "{text}");
     let lines: Vec<&str> = text.lines().collect();
     assert_eq!(lines.len(), 5, "{text}");
@@ -100,7 +100,7 @@ fn rows_say_what_is_so() {
         status.contains("  down by\n") && row.ends_with("  health"),
         "{status}"
     );
-    let (code, json, _) = tier.run(0, &["health", "--json"]);
+    let (code, json, _) = tier.run(0, &["backend", "health", "--json"]);
     assert_eq!(code, 0, "{json}");
     let json: serde_json::Value = serde_json::from_str(&json).unwrap();
     let row = &json[0];

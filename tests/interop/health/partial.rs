@@ -148,7 +148,10 @@ fn settings_and_orders_that_would_leave_a_backend_out() {
         &format!("{}backends = \"{second}\"\n", quick()),
     );
     name(&tier, "", "no check concerns it any more");
-    assert!(tier.answer(0, &["health"]).contains(&first.to_string()));
+    assert!(
+        tier.answer(0, &["backend", "health"])
+            .contains(&first.to_string())
+    );
     reload_checks(&mut tier, true, &quick());
     tier.proxies[0].wait_down(first, false);
 

@@ -193,7 +193,7 @@ fn marks_and_slow_starts_outlive_the_proxy_that_decides() {
     }
     let mut tier = start(three_proxies().set("health_slow_start", "\"20 s\""));
     let (first, held) = (tier.backend_ip(0), tier.backend_ip(1));
-    tier.answer(2, &["health", "hold", &held.to_string()]);
+    tier.answer(2, &["backend", "health", "hold", &held.to_string()]);
     for (at, homing) in tier.proxies.iter().enumerate() {
         wait_until("each director says who has done it", PATIENCE, || {
             let health = homing.health(held, "imap");
@@ -260,7 +260,7 @@ fn after_a_power_cut_of_all_what_was_set_by_hand_stays_and_health_goes_on() {
         assert_eq!(homing.down(), [tier.backend_ip(1)]);
         assert_eq!(homing.health(tier.backend_ip(1), "imap").by, "hand");
     }
-    tier.answer(2, &["health", "release", &by_hand]);
+    tier.answer(2, &["backend", "health", "release", &by_hand]);
     wait_down(&tier, &[0, 1, 2], &[]);
 }
 

@@ -154,10 +154,18 @@ fn a_pair_stays_at_its_standby_until_failback_and_a_single_backend_has_no_substi
     let (primary, standby) = (tier.backend(PRIMARY), tier.backend(STANDBY));
     let sessions = all_are_at(&tier, PRIMARY, "first");
     refuses(&tier, &["move", "ann", &standby], "is a standby");
-    refuses(&tier, &["drain", &primary, "--rate", "1"], "is a standby");
+    refuses(
+        &tier,
+        &["backend", "drain", &primary, "--now", "--rate", "1"],
+        "is a standby",
+    );
     refuses(&tier, &["failback", "pair"], "has not failed over");
     refuses(&tier, &["failback", "other"], "no backend has the tag");
-    tier.expect(&["plan", "down", &primary], 0, "sessions of 6 active users");
+    tier.expect(
+        &["backend", "disable", &primary, "--keep-users", "--dry-run"],
+        0,
+        "sessions of 6 active users",
+    );
     assert_eq!(visits(&tier, STANDBY, &USERS), 0);
 
     tier.backends[PRIMARY].kill();

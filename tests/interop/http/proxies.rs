@@ -110,9 +110,9 @@ fn both_leave(stage: &Stage, other: &Director, browser: &Browser) {
     says(stage, browser, "No: this proxy has left the tier");
     browser.wait_text("#proxies tr:first-child", "drain");
     browser.wait_text("#state", "drained");
-    homing(other, &["join"]);
+    homing(other, &["proxy", "resume"]);
     says(stage, browser, "Partly: this proxy has left the tier");
-    homing(&stage.director, &["join"]);
+    homing(&stage.director, &["proxy", "resume"]);
     says(stage, browser, "Yes");
     wait_until("it has joined", PATIENCE, || {
         !browser.text("#proxies").contains("drain")

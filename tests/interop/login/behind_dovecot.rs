@@ -77,7 +77,7 @@ fn connect_from(own: Ipv4Addr, to: SocketAddr) -> TcpStream {
 /// The only session that Homing itself has.
 fn session_of_ann(tier: &DirectorTier) -> Value {
     let mut command = Command::new(HOMING);
-    command.args(["sessions", "ann", "--json", "-a"]);
+    command.args(["user", "sessions", "--local", "ann", "--json", "-a"]);
     let output = command.arg(tier.director.admin_socket()).output();
     let output = output.expect("homing");
     let sessions: Vec<Value> = serde_json::from_slice(&output.stdout).expect("JSON");

@@ -111,7 +111,7 @@ fn graceful_kicks(tier: &DirectorTier) {
     );
     let mut sender = session(tier, (1587, "dan"), &envelope);
     let [ann, others @ ..] = ["ann", "ben", "cleo", "dan"]
-        .map(|user| begin(tier, &["kick", "--gentle", "1 hours", user]));
+        .map(|user| begin(tier, &["user", "kick", "--within", "1 hours", user]));
     for _ in 0..10 {
         sleep(STALL / 10);
         expect(&mut chatty, "c NOOP\r\n", "c OK");

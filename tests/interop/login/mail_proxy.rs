@@ -222,7 +222,7 @@ fn a_graceful_move_lets_a_message_be_stored(tier: &DirectorTier, client: &mut Cl
     assert_eq!(client.session("imap.append_half", "eve")["ok"], true);
     std::thread::scope(|scope| {
         let mut command = Command::new(HOMING);
-        command.args(["move", "--gentle", "1 hours", "eve", &target, "-a"]);
+        command.args(["user", "move", "--within", "1 hours", "eve", &target, "-a"]);
         command.arg(tier.director.admin_socket());
         let moving = scope.spawn(move || command.output().expect("homing"));
         tier.director.wait_log("HOMING-GENTLY");

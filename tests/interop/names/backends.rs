@@ -96,15 +96,18 @@ fn operators_use_and_see_names() {
         (&format!("status {absent}"), &absent),
         ("map", &served),
         (&format!("map name:{served}"), &served),
-        (&format!("sessions --backend {served}"), &served),
-        (&format!("sessions --ring --backend name:{served}"), &served),
+        (
+            &format!("user sessions --local --backend {served}"),
+            &served,
+        ),
+        (&format!("user sessions --backend name:{served}"), &served),
         ("why ann", &served),
         ("user show ann", &served),
         ("user sessions", &served),
         ("backend list", &served),
-        ("health", &absent),
+        ("backend health", &absent),
         ("dump", &absent),
-        (&format!("plan add name:{added}"), &added),
+        (&format!("backend add name:{added} --dry-run"), &added),
         (&format!("flush {served}"), &served),
     ] {
         for json in ["", " --json"] {
@@ -148,7 +151,7 @@ fn operators_use_and_see_names() {
     for words in [
         format!("add {added} 40"),
         format!("update name:{served} 70"),
-        format!("health hold {added}"),
+        format!("backend health hold {added}"),
         format!("down {added}"),
         format!("remove {absent}"),
     ] {
@@ -157,7 +160,7 @@ fn operators_use_and_see_names() {
     assert_eq!(proxy.column("vhosts"), "70 40");
     assert_eq!(proxy.column("state"), "up down");
     // Health and the events learn of a new backend at their next tick.
-    for words in ["health", "health --json", "events"] {
+    for words in ["backend health", "backend health --json", "events"] {
         slowly(words, || world.command(&proxy, words).contains(&added));
     }
     world.command(&proxy, &format!("up {added}"));
@@ -476,7 +479,7 @@ fn login_processes_and_scripts_get_the_address_and_the_name() {
         "echo $HOMING_OLD_BACKEND $HOMING_NEW_BACKEND $HOMING_OLD_BACKEND_NAME $HOMING_NEW_BACKEND_NAME > {}; false",
         told.display()
     );
-    let (_, output) = world.run(&proxy.command(["migrate", "ann", "new", "--run", &copy]));
+    let (_, output) = world.run(&proxy.command(["user", "migrate", "ann", "new", "--run", &copy]));
     assert_eq!(
         fs::read_to_string(&told).unwrap(),
         expected(new, 2),

@@ -205,7 +205,9 @@ fn a_delivery_and_a_command_at_the_former_address_fail_temporarily() {
         let command =
             scope.spawn(|| old.doveadm(&["mailbox", "list", "-s", "-S", &server, "-u", "bob"]));
         slowly("the command to reach the backend", || {
-            world.command(&proxy, "sessions").contains("bob")
+            world
+                .command(&proxy, "user sessions --local")
+                .contains("bob")
         });
         world.serve(&[(0, 12)]);
         // These deliveries keep an idle connection at the former address.

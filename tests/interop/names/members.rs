@@ -347,7 +347,7 @@ fn a_certificate_admits_only_the_name_that_it_has() {
     let script = block("docs/guides/named-proxies.md", "bash", "proxy certificates");
     follow_manual(&script, &tier.path(""), Path::new(""));
     follow_manual(
-        "homing ring certificates ring name:proxy-9.example.org",
+        "homing proxy certificates ring name:proxy-9.example.org",
         &tier.path(""),
         Path::new(""),
     );

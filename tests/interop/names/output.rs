@@ -56,7 +56,6 @@ fn a_named_ring_with_named_backends_shows_no_id() {
         ("backend list", SECOND),
         ("user show ann", FIRST),
         ("config show", FIRST),
-        ("drain --status", SECOND),
         ("proxy list", &proxy),
         ("ring status", &proxy),
         (&format!("proxy can-stop {proxy}"), &proxy),

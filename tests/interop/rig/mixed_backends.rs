@@ -161,7 +161,8 @@ impl MixedBackends {
     }
 
     pub fn list(&self, what: &str) -> Vec<Value> {
-        serde_json::from_str(&self.give(&[what, "--json"])).expect("a list")
+        let words = Vec::from_iter(what.split(' ').chain(["--json"]));
+        serde_json::from_str(&self.give(&words)).expect("a list")
     }
 
     /// How many entries the user table has.

@@ -132,7 +132,10 @@ impl Drain {
         let leaving = ring.users_of(from);
         let begun = now();
         let (address, rate) = (from.to_string(), RATE.to_string());
-        ring.homing_at(number, &["drain", &address, "--rate", &rate]);
+        ring.homing_at(
+            number,
+            &["backend", "drain", &address, "--now", "--rate", &rate],
+        );
         ring.expect(Change::Update(from, 0));
         let leaving: Vec<_> = leaving
             .into_iter()
@@ -185,8 +188,11 @@ impl Drain {
     fn finish(&self, ring: &mut Ring, members: &str) {
         let address = self.from.to_string();
         wait_until("the drain is done", LIMIT, || {
-            let said = ring.homing_at(self.number, &["drain", &address, "--status", "--json"]);
-            said.contains("\"done\"")
+            let list = ring.homing_at(self.number, &["backend", "list", "--local", "--json"]);
+            let backends: Vec<serde_json::Value> = serde_json::from_str(&list).expect(&list);
+            backends
+                .iter()
+                .any(|row| row["address"] == address && row["drain"]["state"] == "done")
         });
         for (name, to) in &self.leaving {
             ring.expect_user(name, *to);
@@ -212,7 +218,7 @@ impl Drain {
     /// The backend has its weight again.
     fn cancel(&self, ring: &mut Ring) {
         let address = self.from.to_string();
-        ring.homing_at(self.number, &["drain", &address, "--cancel"]);
+        ring.homing_at(self.number, &["backend", "drain", &address, "--cancel"]);
         ring.expect(Change::Update(self.from, 100));
     }
 }

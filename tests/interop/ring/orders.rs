@@ -112,7 +112,7 @@ fn a_graceful_move_is_refused_beside_a_dovecot() {
         backend(1)
     };
     let to = new.to_string();
-    let (said, status) = ring.try_homing_at(0, &["move", "--gentle", "1 min", &name, &to]);
+    let (said, status) = ring.try_homing_at(0, &["user", "move", "--within", "1 min", &name, &to]);
     assert_eq!(status, Some(75), "{said}");
     let dovecot = ring.addresses()[1];
     let why = format!("proxy {dovecot}:9090 cannot say which sessions are quiet");
@@ -136,8 +136,8 @@ fn a_query_of_the_ring_names_a_dovecot_and_leaves_it_alone() {
     assert!(said.contains(&why), "{said}");
     assert_eq!(said.matches("no response").count(), 1, "{said}");
     for words in [
-        &["suspend", "ann"][..],
-        &["migrate", "ann", "new", "--run", "true"],
+        &["user", "suspend", "ann"][..],
+        &["user", "migrate", "ann", "new", "--run", "true"],
     ] {
         let (said, status) = ring.try_homing_at(0, words);
         assert_eq!(status, Some(75), "{said}");

@@ -151,7 +151,11 @@ fn backends_get_homings_certificate_and_its_policy() {
              interval = '1 s'\ntimeout = '1 s'\nrise = 1\nfall = 1\nfailover = false\n",
         )
     });
-    let fails_check = |stage: &Stage| order(&stage.homing.site, &["health"]).1.contains("alert");
+    let fails_check = |stage: &Stage| {
+        order(&stage.homing.site, &["backend", "health"])
+            .1
+            .contains("alert")
+    };
     wait_until("a check with a foreign certificate", || fails_check(&stage));
     write(&stage.homing.site, &authority);
     wait_until("a check with the renewed certificate", || {

@@ -128,7 +128,7 @@ class Site:
             raise Failure(f"the run must be refused with the words '{reason}'")
         for user in USERS:
             with Imap(self._login(PROXY, user)):
-                must_be(f"{user} is at the old server", OLD in self.proxy.run("sessions", user).output, True)
+                must_be(f"{user} is at the old server", OLD in self.proxy.run("user", "sessions", user).output, True)
         passed(f"a run is refused with the words '{reason}'")
 
     def migrate(self) -> None:

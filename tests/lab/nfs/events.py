@@ -49,21 +49,21 @@ class Tier:
                 user.start()
 
     def move(self) -> None:
-        """`homing move`, which ends sessions in the middle of their commands."""
+        """`homing user move --now`, which ends sessions in the middle of their commands."""
         with self._arrival():
             self._move_users()
 
     def move_gracefully(self) -> None:
         """The writers are hardly ever silent, so this runs into its deadline."""
         with self._arrival():
-            self._move_users("--gentle", "4 s")
+            self._move_users("--within=4s")
 
     def drain(self) -> None:
         """Empties the users' backend, and gives it its weight back."""
         drained = self._current.address
         with self._arrival():
-            self._ring.command("drain", drained, "--rate", "10", "--wait")
-        self._ring.command("drain", drained, "--cancel")
+            self._ring.command("backend", "drain", drained, "--now", "--rate", "10", "--wait")
+        self._ring.command("backend", "drain", drained, "--cancel")
 
     def upgrade(self) -> None:
         """Upgrades each proxy. The move that follows must end sessions that the new processes have taken over."""
@@ -130,9 +130,9 @@ class Tier:
     def _wait_for_return(self, backend: Backend) -> None:
         wait_until(f"health brings {backend.address} back", lambda: self._ring.is_up(backend.address))
 
-    def _move_users(self, *options: str) -> None:
+    def _move_users(self, pace: str = "--now") -> None:
         def move(user: User) -> None:
-            self._ring.command("move", *options, user.name, self._other.address)
+            self._ring.command("user", "move", pace, user.name, self._other.address)
 
         with ThreadPoolExecutor() as threads:
             list(threads.map(move, self._users))

@@ -535,7 +535,7 @@ upgrade_released() {
     must in_it dpkg -i /root/released.deb > "$work/dpkg" 2>&1
     # Later releases install the settings of a mail proxy, and have those of a director as an example.
     grep -q '^type = "login"' "$inside/etc/homing/homing.toml" ||
-        must in_it sh -c 'homing example director.toml > /etc/homing/homing.toml'
+        must in_it sh -c 'homing config example director.toml > /etc/homing/homing.toml'
     configure
     sed -i 's|/run/dovecot/login/director/|/run/dovecot/login/elsewhere/|' "$inside/etc/homing/homing.toml"
     sed 's|director/|elsewhere/|' "$inside/usr/share/doc/homing/examples/dovecot-$version.conf" > "$inside/etc/dovecot/elsewhere.conf"

@@ -220,10 +220,10 @@ install_page() {
 # The file of the package is a proxy as it is, for root and Homing's user alone.
 shipped_file_starts() {
     must in_it systemctl start homing
-    must in_it setpriv --reuid homing --regid homing --clear-groups homing sessions > /dev/null
-    must_not in_it setpriv --reuid nobody --regid nogroup --clear-groups homing sessions 2> /dev/null
+    must in_it setpriv --reuid homing --regid homing --clear-groups homing user sessions --local > /dev/null
+    must_not in_it setpriv --reuid nobody --regid nogroup --clear-groups homing user sessions --local 2> /dev/null
     must in_it homing-upgrade
-    must in_it homing sessions > /dev/null
+    must in_it homing user sessions --local > /dev/null
     must in_it systemctl stop homing
     must_not exists /run/homing/admin
     rm -f "$inside"/var/lib/homing/*

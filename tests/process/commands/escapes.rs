@@ -26,9 +26,16 @@ fn names_are_escaped_in_the_log_and_by_commands() {
             let message = event["message"].as_str().unwrap();
             assert!(message.contains("user=<ann\u{202e}"), "{message}");
         }
-        for words in [&["sessions"][..], &["sessions", "--json"], &["why", NAME]] {
+        for words in [
+            &["user", "sessions", "--local"][..],
+            &["user", "sessions", "--local", "--json"],
+            &["why", NAME],
+        ] {
             assert_escaped(&order(&stage.homing.site, words).1);
         }
-        assert_eq!(list(&stage.homing, &["sessions"])[0]["user"], NAME);
+        assert_eq!(
+            list(&stage.homing, &["user", "sessions", "--local"])[0]["user"],
+            NAME
+        );
     }
 }

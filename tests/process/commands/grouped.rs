@@ -240,7 +240,7 @@ fn metrics_count_by_backend_and_protocol_and_name_no_user() {
             .starts_with("a NO")
     );
     client.ask("b NOOP");
-    let session = list(&stage.homing, &["sessions"]).remove(0);
+    let session = list(&stage.homing, &["user", "sessions", "--local"]).remove(0);
     let labels = format!("{{backend={},protocol=\"imap\"}}", session["backend"]);
     for (name, value) in [
         ("sessions", &1.into()),

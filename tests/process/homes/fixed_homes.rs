@@ -317,7 +317,7 @@ fn a_suspension_or_a_new_home_leaves_another_name_of_the_hash_alone() {
 
     let mut hanging = hang(&homes.tier, one);
     homes.expect(
-        &["suspend", one, "--why", "repair", "--timeout", "1"],
+        &["user", "suspend", one, "--why", "repair", "--timeout", "1"],
         75,
         &[],
     );
@@ -335,7 +335,7 @@ fn a_suspension_or_a_new_home_leaves_another_name_of_the_hash_alone() {
         &["suspended:", "repair", "the user is suspended"],
     );
     homes.assert_home(other, NEW);
-    homes.expect(&["resume", one], 0, &[]);
+    homes.expect(&["user", "resume", one], 0, &[]);
     // Nor does a move of the hash within another tag end its sessions.
     let spare = homes.tier.backend(2);
     homes.expect(&["add", "-t", "old", &spare, "0"], 0, &[]);
@@ -481,7 +481,7 @@ fn names_of_an_auth_service_stay_exact_through_an_upgrade_and_with_one_hash_for_
     fs::write(homes.line.site.path("users"), "@x old\ncy@x new\n").unwrap();
     let old = homes.line.succeed();
 
-    homes.expect(&["suspend", "stolen@x"], 0, &["the mailbox ann@x"]);
+    homes.expect(&["user", "suspend", "stolen@x"], 0, &["the mailbox ann@x"]);
     assert!(stolen.is_cut_off());
     assert!(
         homes
@@ -495,7 +495,7 @@ fn names_of_an_auth_service_stay_exact_through_an_upgrade_and_with_one_hash_for_
         ("gold@y", &mut gold),
         ("named@y", &mut named),
     ] {
-        homes.expect(&["suspend", user], 0, &[]);
+        homes.expect(&["user", "suspend", user], 0, &[]);
         assert!(client.is_cut_off(), "{user}");
     }
     // These logins are still in the old process, which has neither the new map nor the suspensions.

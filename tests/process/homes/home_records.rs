@@ -83,7 +83,7 @@ fn a_record_wins_over_the_map_in_every_spelling_until_it_is_removed() {
     );
     tier.expect(&["user", "home", "ann@example.org"], 0, "tag old");
 
-    tier.expect(&["suspend", "ben@x", "--why", "repair"], 0, "");
+    tier.expect(&["user", "suspend", "ben@x", "--why", "repair"], 0, "");
     tier.expect(&["user", "home", "ben@x", "new"], 0, "");
     assert_eq!(tier.suspended(), ["ben@x"]);
     tier.proxies[1].kill();
@@ -121,7 +121,7 @@ fn lost_records_stop_logins_until_a_backup_is_restored() {
     for words in [
         &["user", "home", "--export"][..],
         &["user", "home", "ben@x", "new"],
-        &["migrate", "ben@x", "new"],
+        &["user", "migrate", "ben@x", "new"],
     ] {
         tier.expect(words, 75, "restore their file");
     }

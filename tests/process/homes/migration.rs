@@ -141,7 +141,7 @@ impl TwoTags {
     }
 
     pub fn suspended(&self) -> Vec<String> {
-        let all = list(&self.proxies[1], &["suspend"]);
+        let all = list(&self.proxies[1], &["user", "suspend"]);
         all.iter()
             .map(|it| it["user"].as_str().unwrap().to_owned())
             .collect()
@@ -171,18 +171,24 @@ fn a_suspension_ends_sessions_survives_the_death_of_all_proxies_and_is_shown() {
     let mut session = tier.log_in(1, "ann@x");
     let mut other = tier.log_in(1, "ben@x");
     tier.expect(
-        &["suspend", "Ann@X", "--why", "repair\nof <b>her</b> index"],
+        &[
+            "user",
+            "suspend",
+            "Ann@X",
+            "--why",
+            "repair\nof <b>her</b> index",
+        ],
         0,
         "",
     );
-    assert!(list(&tier.proxies[1], &["sessions", "ann@x"]).is_empty());
+    assert!(list(&tier.proxies[1], &["user", "sessions", "--local", "ann@x"]).is_empty());
     wait_until("the end of the session", || session.line().is_empty());
     assert_eq!(other.say("c NOOP"), "c OK done NOOP");
 
     tier.proxies.iter_mut().for_each(Homing::kill);
     tier.proxies.iter_mut().for_each(Homing::start_again);
     assert_eq!((tier.home("ben@x"), tier.home("ann@x")), (Some(OLD), None));
-    let listed = &list(&tier.proxies[1], &["suspend"])[0];
+    let listed = &list(&tier.proxies[1], &["user", "suspend"])[0];
     assert_eq!(listed["why"], "repair of <b>her</b> index");
     assert!(
         listed["by"].as_str().unwrap().starts_with("pid "),
@@ -194,29 +200,29 @@ fn a_suspension_ends_sessions_survives_the_death_of_all_proxies_and_is_shown() {
     );
     tier.wait_metric("homing_suspended_users 1.0");
     tier.expect(
-        &["migrate", "ann@x", "new", "--run", GOOD],
+        &["user", "migrate", "ann@x", "new", "--run", GOOD],
         75,
         "suspended by an operator (repair",
     );
 
     tier.proxies[1].kill();
     let silent = format!("proxy {} does not respond", tier.proxy(1));
-    tier.expect(&["resume", "ann@x"], 0, &silent);
-    let said = tier.expect(&["suspend", "cleo@x"], 75, &silent);
+    tier.expect(&["user", "resume", "ann@x"], 0, &silent);
+    let said = tier.expect(&["user", "suspend", "cleo@x"], 75, &silent);
     assert!(said.contains("cleo@x stays suspended"), "{said}");
     tier.proxies[1].start_again();
     wait_until("the second proxy has both changes", || {
         tier.suspended() == ["cleo@x"]
     });
     assert_eq!((tier.home("ann@x"), tier.home("cleo@x")), (Some(OLD), None));
-    tier.expect(&["resume", "ann@x"], 68, "ann@x is not suspended");
+    tier.expect(&["user", "resume", "ann@x"], 68, "ann@x is not suspended");
     tier.expect(
-        &["suspend", "ann@x", "--why", &"x".repeat(161)],
+        &["user", "suspend", "ann@x", "--why", &"x".repeat(161)],
         64,
         "160 bytes",
     );
-    tier.expect(&["suspend", " "], 64, "name");
-    tier.expect(&["suspend", "@x"], 64, "not for a domain");
+    tier.expect(&["user", "suspend", " "], 64, "name");
+    tier.expect(&["user", "suspend", "@x"], 64, "not for a domain");
 }
 
 #[test]
@@ -228,8 +234,12 @@ fn without_state_path_or_map_nobody_is_suspended_or_migrated() {
         })
     });
     let reason = format!("proxy {} has no state_path", tier.proxy(1));
-    tier.expect(&["suspend", "ann@x"], 75, &reason);
-    tier.expect(&["migrate", "ann@x", "new", "--run", GOOD], 75, &reason);
+    tier.expect(&["user", "suspend", "ann@x"], 75, &reason);
+    tier.expect(
+        &["user", "migrate", "ann@x", "new", "--run", GOOD],
+        75,
+        &reason,
+    );
     assert_eq!((tier.suspended(), tier.home("ann@x")), (vec![], Some(OLD)));
     tier.wait_metric("homing_homes_unsupported 1.0");
     tier.wait_status("state_path");
@@ -247,11 +257,11 @@ fn without_state_path_or_map_nobody_is_suspended_or_migrated() {
 
     let tier = TwoTags::with(|builder| builder.set("user_map", "\"\""));
     tier.expect(
-        &["migrate", "ann@x", "new", "--run", GOOD],
+        &["user", "migrate", "ann@x", "new", "--run", GOOD],
         75,
         "has no user_map",
     );
-    tier.expect(&["suspend", "ann@x"], 0, "");
+    tier.expect(&["user", "suspend", "ann@x"], 0, "");
     assert_eq!(tier.read("runs"), "");
 }
 
@@ -263,6 +273,7 @@ fn a_user_is_resumed_only_where_the_command_and_all_maps_agree() {
         let timeout = if text == "says tag old" { "2" } else { "60" };
         tier.expect(
             &[
+                "user",
                 "migrate",
                 user,
                 "new",
@@ -276,7 +287,7 @@ fn a_user_is_resumed_only_where_the_command_and_all_maps_agree() {
         )
     };
     tier.expect(
-        &["migrate", "ann@x", "newer", "--run", GOOD],
+        &["user", "migrate", "ann@x", "newer", "--run", GOOD],
         68,
         "no backend has the tag 'newer'",
     );
@@ -314,7 +325,7 @@ fn a_user_is_resumed_only_where_the_command_and_all_maps_agree() {
     );
     migrate("ben@x", GOOD, 70, "failed migration from old to new");
     assert_eq!(tier.home("ben@x"), None);
-    give(&tier.proxies[1], &["resume", "ben@x"]);
+    give(&tier.proxies[1], &["user", "resume", "ben@x"]);
 
     let said = migrate("cleo@x", "sh enter map0", 70, "says tag old");
     assert!(
@@ -336,7 +347,16 @@ fn a_user_is_resumed_only_where_the_command_and_all_maps_agree() {
 
     // The proxies still say `old`, but only because they cannot read the line that may say otherwise.
     let broken = "echo 'dan@x new now' >> map1; false";
-    let words = ["migrate", "dan@x", "new", "--timeout", "2", "--run", broken];
+    let words = [
+        "user",
+        "migrate",
+        "dan@x",
+        "new",
+        "--timeout",
+        "2",
+        "--run",
+        broken,
+    ];
     tier.expect(&words, 70, "keeps its old user_map");
     migrate("eve@x", GOOD, 75, "line 5");
     assert_eq!(tier.suspended(), ["dan@x"]);
@@ -359,7 +379,7 @@ fn a_list_goes_on_after_a_failure_stops_after_many_and_its_names_stay_text() {
     fs::write(tier.path("list"), list).unwrap();
     let command = format!("echo noise; [ \"$HOMING_USER\" != bad@x ] && {GOOD}");
     let words = [
-        "migrate", "--from", "list", "new", "--json", "--run", &command,
+        "user", "migrate", "--from", "list", "new", "--json", "--run", &command,
     ];
     let (status, out, error) = tier.run(0, &words);
     assert_eq!(status, 75, "{out}{error}");
@@ -379,6 +399,7 @@ fn a_list_goes_on_after_a_failure_stops_after_many_and_its_names_stay_text() {
     let many: String = (0..100).map(|it| format!("user{it}@x new\n")).collect();
     fs::write(tier.path("list"), many).unwrap();
     let words = [
+        "user",
         "migrate",
         "--from",
         "list",
@@ -424,6 +445,7 @@ fn an_interrupted_run_finishes_its_users_and_a_killed_one_is_taken_over() {
     let tier = TwoTags::start();
     fs::write(tier.path("list"), "ann@x\nben@x\ncleo@x\n").unwrap();
     let words = [
+        "user",
         "migrate",
         "--from",
         "list",
@@ -438,9 +460,9 @@ fn an_interrupted_run_finishes_its_users_and_a_killed_one_is_taken_over() {
 
     let mut first = tier.begin(&words);
     has_begun();
-    let second = ["migrate", "ann@x", "new", "--run", GOOD];
+    let second = ["user", "migrate", "ann@x", "new", "--run", GOOD];
     tier.expect(&second, 75, "another `homing user migrate` has this user");
-    tier.expect(&["resume", "ann@x"], 75, "is being migrated");
+    tier.expect(&["user", "resume", "ann@x"], 75, "is being migrated");
     kill(Pid::from_raw(first.id().cast_signed()), Signal::SIGINT).unwrap();
     hear("stopping when the running commands have ended");
     fs::write(tier.path("go"), "").unwrap();
@@ -515,7 +537,11 @@ fn a_login_waits_through_a_migration_and_a_lost_terminal_leaves_nobody_suspended
 fn a_run_asks_about_changed_names_and_has_time_limits() {
     let tier = TwoTags::start();
     tier.require_records("@x old\n");
-    let said = tier.expect(&["migrate", "a+b@x", "new", "--run", GOOD], 64, "--yes");
+    let said = tier.expect(
+        &["user", "migrate", "a+b@x", "new", "--run", GOOD],
+        64,
+        "--yes",
+    );
     assert!(
         said.contains("a+b@x is a name of the mailbox a@x"),
         "{said}"
@@ -525,12 +551,13 @@ fn a_run_asks_about_changed_names_and_has_time_limits() {
         (String::new(), Some(OLD))
     );
     tier.expect(
-        &["migrate", "a+b@x", "new", "--yes", "--run", "true"],
+        &["user", "migrate", "a+b@x", "new", "--yes", "--run", "true"],
         0,
         "a@x: migrated",
     );
 
     let words = [
+        "user",
         "migrate",
         "ben@x",
         "new",
@@ -546,12 +573,12 @@ fn a_run_asks_about_changed_names_and_has_time_limits() {
     );
     assert_eq!(tier.home("ben@x"), Some(OLD));
     tier.expect(
-        &["migrate", "ben@x", "new"],
+        &["user", "migrate", "ben@x", "new"],
         75,
         "nobody was migrated: this proxy has no doveadm_backend_port",
     );
     tier.expect(
-        &["migrate", "ben@x", "new", "--until", "25:00"],
+        &["user", "migrate", "ben@x", "new", "--until", "25:00"],
         64,
         "00:00 to 23:59",
     );
@@ -568,6 +595,7 @@ fn no_user_begins_after_the_time_of_until() {
     let minutes = (now + 8 - west) / 60;
     let until = format!("{:02}:{:02}", minutes / 60 % 24, minutes % 60);
     let words = [
+        "user",
         "migrate",
         "--from",
         "list",
@@ -616,7 +644,7 @@ fn a_user_with_the_same_hash_keeps_session_and_home() {
 fn a_socketmap_is_asked_again_after_the_command() {
     let server = SocketmapServer::start(&[("*", "old")]);
     let tier = TwoTags::with_socketmap(&server);
-    let mut migrate = tier.begin(&["migrate", "ann@x", "new", "--run", SLOW]);
+    let mut migrate = tier.begin(&["user", "migrate", "ann@x", "new", "--run", SLOW]);
     wait_until("the command", || tier.path("begun").exists());
     tier.assert_kept_out("ann@x");
     server.set("ann@x", "new");
@@ -630,7 +658,16 @@ fn a_socketmap_is_asked_again_after_the_command() {
     assert_eq!(tier.home("ann@x"), Some(NEW));
 
     server.set_reply("ben@x", "TEMP the database is down");
-    let words = ["migrate", "ben@x", "new", "--timeout", "1", "--run", GOOD];
+    let words = [
+        "user",
+        "migrate",
+        "ben@x",
+        "new",
+        "--timeout",
+        "1",
+        "--run",
+        GOOD,
+    ];
     tier.expect(&words, 75, "the database is down");
     assert_eq!(
         (tier.read("runs"), tier.suspended()),
@@ -657,7 +694,7 @@ fn while_maps_differ_only_changed_users_fail_and_old_sessions_end_before_a_new_o
     fs::copy(tier.path("map0"), tier.path("map1")).unwrap();
     give(&tier.proxies[1], &["user-map", "--reload"]);
     let _new = tier.log_in(0, "ann@x");
-    assert!(list(&tier.proxies[1], &["sessions", "ann@x"]).is_empty());
+    assert!(list(&tier.proxies[1], &["user", "sessions", "--local", "ann@x"]).is_empty());
     assert_eq!(homes(&tier), [Some(NEW), Some(NEW), Some(OLD)]);
     tier.wait_metric("homing_user_maps_differ 0.0");
     assert_eq!(ben.say("d NOOP"), "d OK done NOOP");

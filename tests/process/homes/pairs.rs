@@ -225,7 +225,7 @@ fn the_promote_command_runs_between_the_old_sessions_and_the_first_new_one() {
     );
 
     pair.refuses(&["failback", "pair"], "no primary is up");
-    give(&pair.tier.proxies[0], &["up", "--release", &primary]);
+    give(&pair.tier.proxies[0], &["backend", "enable", &primary]);
     fs::write(pair.tier.path("hold"), "").unwrap();
     let before = pair.tier.read("commands");
     let failback = begin_order(&pair.tier.proxies[1].site, &["failback", "pair"]);
@@ -234,7 +234,7 @@ fn the_promote_command_runs_between_the_old_sessions_and_the_first_new_one() {
         pair.tier
             .proxies
             .iter()
-            .all(|proxy| list(proxy, &["sessions"]).is_empty())
+            .all(|proxy| list(proxy, &["user", "sessions", "--local"]).is_empty())
     );
     wait_until("the session ends", || session.line().is_empty());
     pair.fail(STANDBY);
@@ -305,7 +305,7 @@ fn a_witness_makes_the_default_checks_of_the_proxies() {
     ring[1].wait_log(&format!("backend {backend} passes check pop3-10110"));
     let checks = |member| {
         Vec::from_iter(
-            list(member, &["health"])
+            list(member, &["backend", "health"])
                 .iter()
                 .map(|row| row["check"].clone()),
         )

@@ -103,11 +103,13 @@ fn each_of_100_recipients_on_20_backends_gets_its_own_answer() {
     assert_eq!(client.say("QUIT"), "221 2.0.0 Bye");
     assert!(client.is_cut_off());
     assert!(
-        !list(proxy, &["sessions"]).is_empty(),
+        !list(proxy, &["user", "sessions", "--local"]).is_empty(),
         "one backend may still write"
     );
     tier.backends.iter().for_each(|it| it.set(Fault::None));
-    wait_until("it has answered", || list(proxy, &["sessions"]).is_empty());
+    wait_until("it has answered", || {
+        list(proxy, &["user", "sessions", "--local"]).is_empty()
+    });
 }
 
 #[test]
@@ -130,7 +132,7 @@ fn names_are_placed_as_logins_are_and_unknown_ones_do_not_stay() {
         envelope(&mut client, &names),
         ["250", "250", "550", "250", "250", "550"]
     );
-    let sessions = list(proxy, &["sessions"]);
+    let sessions = list(proxy, &["user", "sessions", "--local"]);
     assert!(
         matches!(&sessions[..], [one] if one["protocol"] == "lmtp" && one["user"] == "ann"),
         "{sessions:?}"
@@ -143,7 +145,13 @@ fn names_are_placed_as_logins_are_and_unknown_ones_do_not_stay() {
             "{name}"
         );
     }
-    assert_eq!((proxy.users(), list(proxy, &["sessions"]).len()), (1, 0));
+    assert_eq!(
+        (
+            proxy.users(),
+            list(proxy, &["user", "sessions", "--local"]).len()
+        ),
+        (1, 0)
+    );
     wait_metric(
         &proxy.site,
         "homing_mail_requests_total{protocol=\"lmtp\",result=\"refused\"}",
@@ -263,7 +271,7 @@ fn a_client_that_leaves_before_its_answer_keeps_the_session_and_is_counted() {
     });
     let mut client = hang(&tier, "ann");
     client.finish_with(b"");
-    assert_eq!(list(proxy, &["sessions"]).len(), 1);
+    assert_eq!(list(proxy, &["user", "sessions", "--local"]).len(), 1);
     tier.backends[0].set(Fault::None);
     assert!(client.line().starts_with("250 ") && client.is_cut_off());
     wait_metric(&proxy.site, DUPLICATES, 1);
@@ -325,7 +333,7 @@ fn only_allowed_networks_and_the_unix_socket_are_served_and_leave_lets_a_deliver
         home(&tier, "ann").set(Fault::None);
         assert_eq!(codes(&mut hanging, 2), ["250", "421"]);
     });
-    give(proxy, &["join"]);
+    give(proxy, &["proxy", "resume"]);
     assert!(over_path(delivery).contains("\r\n250 2.0.0 <eve> "));
 }
 

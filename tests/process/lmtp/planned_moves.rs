@@ -91,7 +91,17 @@ fn a_move_waits_for_a_delivery_and_the_next_one_for_the_move() {
 fn a_move_fails_when_its_time_is_over_and_a_drain_tries_again() {
     let tier = start(&[("move_timeout", "\"5 s\"")]);
     let hanging = hang(&tier, "ann");
-    tier.answer(ASKED, &["drain", &tier.backend(0), "--rate", "100"]);
+    tier.answer(
+        ASKED,
+        &[
+            "backend",
+            "drain",
+            &tier.backend(0),
+            "--now",
+            "--rate",
+            "100",
+        ],
+    );
     let (status, output, error) = tier.run(ASKED, &["move", "ann", &tier.backend(1), "--json"]);
     let said = format!("{output}{error}");
     let json: Value = serde_json::from_str(&output).expect(&said);

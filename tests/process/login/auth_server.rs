@@ -218,7 +218,7 @@ fn a_backend_that_the_server_names_is_taken_and_the_user_is_not_placed() {
     assert!(answer.ends_with(" at 99"), "{answer}");
     assert_eq!(stage.homing.users(), 0);
     let site = &stage.homing.site;
-    let (_, sessions) = order(site, &["sessions", "fixed"]);
+    let (_, sessions) = order(site, &["user", "sessions", "--local", "fixed"]);
     let host: IpAddr = place.lock().unwrap().ip();
     assert!(sessions.contains(&host.to_string()), "{sessions}");
     // Its round would have ended a session whose user is elsewhere.
@@ -284,7 +284,9 @@ fn a_user_who_is_not_placed_stays_so_after_an_upgrade() {
     reader.send_raw(b"b NO");
     line.succeed();
     wait_until("the new process knows the session", || {
-        order(&line.site, &["sessions"]).1.contains("fixed")
+        order(&line.site, &["user", "sessions", "--local"])
+            .1
+            .contains("fixed")
     });
     // Its round would end a session whose user lives elsewhere.
     thread::sleep(ROUND);

@@ -138,17 +138,7 @@ fn a_very_long_name_leaves_room_for_the_list() {
     let name = format!("ann+{}", "\u{fc}".repeat(3000));
     let login = format!("a LOGIN {{{}+}}\r\n{name} secret", name.len());
     assert!(reader.ask(&login).starts_with("a OK"));
-    let sessions = list(&stage.homing, &["sessions"]);
-    // A proxy that does not answer hides no other.
-    let (status, said) = order(
-        &stage.homing.site,
-        &["sessions", "--json", "-a", "/nowhere"],
-    );
-    assert_eq!(
-        (status, said.matches("\"protocol\"").count()),
-        (75, sessions.len()),
-        "{said}"
-    );
+    let sessions = list(&stage.homing, &["user", "sessions", "--local"]);
     let shown = sessions[0]["user"].as_str().expect("a name");
     assert!(
         shown.starts_with("ann+\u{fc}") && shown.ends_with('…'),
@@ -175,7 +165,7 @@ fn master_logins_can_be_switched_off() {
         assert!(own.ask(&plain("ann\0ann \0secret")).starts_with("a OK"));
         let said = master.ask(&plain("ben\0ann\0secret"));
         assert!(said.starts_with(answer), "{said}");
-        let sessions = list(&stage.homing, &["sessions"]);
+        let sessions = list(&stage.homing, &["user", "sessions", "--local"]);
         let mut users: Vec<_> = sessions
             .iter()
             .filter_map(|it| it["user"].as_str())

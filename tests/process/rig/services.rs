@@ -231,9 +231,12 @@ impl Served {
         self.services.iter().any(|it| it.has_read(text))
     }
 
-    /// What `homing sessions --json` says.
+    /// What `homing user sessions --local --json` says.
     pub fn sessions(&self) -> serde_json::Value {
-        let (status, said) = order(&self.homing.site, &["sessions", "--json"]);
+        let (status, said) = order(
+            &self.homing.site,
+            &["user", "sessions", "--local", "--json"],
+        );
         assert_eq!(status, 0, "{said}");
         serde_json::from_str(&said).expect("JSON")
     }

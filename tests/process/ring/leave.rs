@@ -37,11 +37,11 @@ fn a_proxy_that_leaves_lets_each_reader_finish_and_can_join_again() {
     assert_eq!(late.line(), "");
 
     give(&stage, &["leave"]);
-    give(&stage, &["join"]);
+    give(&stage, &["proxy", "resume"]);
     assert_eq!(accepts(&stage), ["homing_mail_accepts 1.0"]);
     let mut back = Client::log_in(stage.imap, "ann");
     assert_eq!(back.ask("b NOOP"), "b OK done NOOP");
-    give(&stage, &["join"]);
+    give(&stage, &["proxy", "resume"]);
     drop(Client::log_in(stage.imap, "ben"));
 }
 
@@ -52,7 +52,7 @@ fn sessions_go_on_unless_they_are_given_a_time() {
     let refuses = || TcpStream::connect(stage.imap).is_err();
     for _ in 0..20 {
         give(&stage, &["leave"]);
-        give(&stage, &["join"]);
+        give(&stage, &["proxy", "resume"]);
         assert!(
             Client::log_in(stage.imap, "ben")
                 .ask("b NOOP")

@@ -98,7 +98,7 @@ fn any_proxy_lists_sessions_and_failed_logins_of_all_and_names_a_stopped_one() {
         get(&tier, "/api/v1/ring/sessions?limit=1")["truncated"],
         json!([all[3]])
     );
-    let (status, _, error) = tier.run(0, &["sessions", "--ring", &"x".repeat(900)]);
+    let (status, _, error) = tier.run(0, &["user", "sessions", &"x".repeat(900)]);
     assert!(
         status != 0 && error.contains("too long for the ring"),
         "{error}"
@@ -126,7 +126,7 @@ fn any_proxy_lists_sessions_and_failed_logins_of_all_and_names_a_stopped_one() {
         .map(|it| tier.log_in(2, &format!("{long}{it}")))
         .collect();
     tier.proxies[1].signal(Signal::SIGSTOP);
-    let (status, json, error) = tier.run(0, &["sessions", "--ring", "--json"]);
+    let (status, json, error) = tier.run(0, &["user", "sessions", "--json"]);
     tier.proxies[1].signal(Signal::SIGCONT);
     let report: Value = serde_json::from_str(&json).expect(&error);
     assert_eq!(status, 75, "{error}");
@@ -147,7 +147,7 @@ fn any_proxy_lists_sessions_and_failed_logins_of_all_and_names_a_stopped_one() {
     );
     assert_eq!(anns[2].say("b NOOP"), "b OK done NOOP");
     wait_until("the proxy answers again", || {
-        tier.run(0, &["sessions", "--ring", "ann"]).0 == 0
+        tier.run(0, &["user", "sessions", "ann"]).0 == 0
     });
 }
 
@@ -188,7 +188,17 @@ fn the_log_of_another_proxy_names_the_cause_of_each_kick() {
         "{cause}"
     );
 
-    tier.answer(0, &["drain", &tier.backend(2), "--rate", "100"]);
+    tier.answer(
+        0,
+        &[
+            "backend",
+            "drain",
+            &tier.backend(2),
+            "--now",
+            "--rate",
+            "100",
+        ],
+    );
     has_cause("dora", "drain", ", new backend ");
     tier.answer(0, &["down", &tier.backend(3)]);
     tier.answer(0, &["flush", &tier.backend(3)]);

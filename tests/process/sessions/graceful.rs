@@ -15,7 +15,10 @@ use homing_kit::standalone::wait_until;
 use homing_kit::tier::Tier;
 
 fn homes(stage: &Stage, name: &str) -> Vec<String> {
-    let (status, said) = order(&stage.homing.site, &["sessions", name, "--json"]);
+    let (status, said) = order(
+        &stage.homing.site,
+        &["user", "sessions", "--local", name, "--json"],
+    );
     assert_eq!(status, 0, "{said}");
     let sessions: Vec<Value> = serde_json::from_str(&said).unwrap();
     let home = |it: &Value| it["backend"].as_str().unwrap().to_owned();
@@ -56,7 +59,7 @@ fn a_user_moves_with_all_sessions_when_the_last_command_is_over() {
     let backends: Vec<Value> = serde_json::from_slice(&status.output().unwrap().stdout).unwrap();
     let mut others = backends.iter().map(|it| it["address"].as_str().unwrap());
     let target = others.find(|it| old != *it).unwrap();
-    let words = ["move", "--gentle", "5 min", "ann", target];
+    let words = ["user", "move", "--within", "5 min", "ann", target];
     let mut later = None;
     let said = gracefully(&stage, &words, &mut busy, || {
         later = Some(Client::log_in(stage.imap, "ann"));
@@ -80,7 +83,7 @@ fn a_kick_and_a_flush_wait_too() {
         Client::log_in(stage.imap, "ann"),
         Client::log_in(stage.imap, "ben"),
     );
-    let words = ["kick", "--gentle", "5 min", "ann", "--verbose"];
+    let words = ["user", "kick", "--within", "5 min", "ann", "--verbose"];
     let said = gracefully(&stage, &words, &mut ann, || {});
     assert!(said.contains("1 session ended"), "{said}");
     assert_eq!(
@@ -91,7 +94,7 @@ fn a_kick_and_a_flush_wait_too() {
     assert_eq!(order(&stage.homing.site, &["update", &home, "0"]).0, 0);
     gracefully(
         &stage,
-        &["flush", "--gentle", "5 min", &home],
+        &["backend", "rebalance", "--within", "5 min", &home],
         &mut ben,
         || {},
     );
@@ -106,7 +109,7 @@ fn a_kick_waits_for_the_mailbox_that_the_name_means() {
     let mut ann = Client::log_in(stage.imap, "ann@example.org");
     gracefully(
         &stage,
-        &["kick", "--gentle", "5 min", "Ann"],
+        &["user", "kick", "--within", "5 min", "Ann"],
         &mut ann,
         || {},
     );
@@ -118,7 +121,10 @@ fn a_command_that_never_ends_is_cut_when_the_time_is_over() {
     let stage = Stage::start(lone);
     let mut ann = Client::log_in(stage.imap, "ann");
     ann.send_raw(b"b NO");
-    let (status, said) = order(&stage.homing.site, &["kick", "--gentle", "3", "ann"]);
+    let (status, said) = order(
+        &stage.homing.site,
+        &["user", "kick", "--within", "3", "ann"],
+    );
     assert_eq!(status, 0, "{said}");
     assert_eq!(ann.line(), "");
 }
@@ -132,7 +138,7 @@ fn other_sessions_go_on_while_a_search_does_not_end() {
             .say("b SEARCH TEXT x")
             .starts_with("* OK Searched 50%")
     );
-    let words = ["kick", "--gentle", "5 min", "ann"];
+    let words = ["user", "kick", "--within", "5 min", "ann"];
     thread::scope(|scope| {
         let waiting = scope.spawn(|| order(&stage.homing.site, &words));
         wait_until("the director has read the order", || {
@@ -169,7 +175,7 @@ fn sessions_that_are_never_quiet_end_with_every_command_answered_or_unsent() {
     let (mut silent, mut answered) = (tier.log_in(0, "ann"), 0);
     for (words, places) in [
         (
-            &["kick", "--gentle", "12 s", "ann"][..],
+            &["user", "kick", "--within", "12 s", "ann"][..],
             &[first, second, second][..],
         ),
         (&["leave", "--gentle", "8 s"], &[first]),

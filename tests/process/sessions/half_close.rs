@@ -28,7 +28,7 @@ fn in_all_ways(test: impl Fn(&Stage, Client)) {
             false => test(&stage, reader),
         }
         wait_until("no session is left", || {
-            list(&stage.homing, &["sessions"]).is_empty()
+            list(&stage.homing, &["user", "sessions", "--local"]).is_empty()
         });
     }
 }
@@ -125,7 +125,7 @@ mod long {
         stage.homing.wait_said("Disconnected by client");
         assert_eq!(idle.ask("b NOOP"), "b OK done NOOP");
         wait_until("the idle session alone is left", || {
-            list(&stage.homing, &["sessions"]).len() == 1
+            list(&stage.homing, &["user", "sessions", "--local"]).len() == 1
         });
     }
 }

@@ -23,7 +23,7 @@ fn stage() -> Stage {
 fn sessions(stage: &Stage, words: &[&str]) -> Vec<Value> {
     let (status, said) = order(
         &stage.homing.site,
-        &[&["sessions", "--json"], words].concat(),
+        &[&["user", "sessions", "--local", "--json"], words].concat(),
     );
     assert_eq!(status, 0, "{said}");
     serde_json::from_str(&said).unwrap_or_else(|error| panic!("{error}: {said}"))

@@ -497,27 +497,33 @@ fn maintain(tier: &Tier<()>, ledger: &Ledger, at: usize) {
     assert!(ledger.sessions_at(at) > 0);
     // Longer than anything is under way: nobody is cut off.
     let (graceful, limit) = ("2 min", Duration::from_secs(130));
-    let drain = ["drain", &host, "--gentle", graceful, "--rate", "1000"];
+    let drain = [
+        "backend", "drain", &host, "--within", graceful, "--rate", "1000",
+    ];
     give(&proxies[at], &drain);
     ledger.turn(next);
     give(leaving, &["leave", "--gentle", "30 s"]);
     ledger.turn(next);
     clock::wait_within(limit, "the backend is empty", || {
-        let state = &list(&proxies[at], &["drain", "--status", &host])[0]["state"];
-        (state == "done").then_some(())
+        let backends = list(&proxies[at], &["backend", "list", "--local"]);
+        let backend = backends.iter().find(|row| row["address"] == host)?;
+        (backend["drain"]["state"] == "done").then_some(())
     });
     assert_eq!(ledger.sessions_at(at), 0);
     wait_until("the proxy is empty", || {
-        list(leaving, &["sessions"]).is_empty()
+        list(leaving, &["user", "sessions", "--local"]).is_empty()
     });
-    give(leaving, &["join"]);
+    give(leaving, &["proxy", "resume"]);
     ledger.turn(next);
     give(&proxies[at], &["up", &host]);
 }
 
 /// Standard output is as without a ring.
 fn only_local_counts_say_so(proxy: &Homing) {
-    for (words, is_local) in [(&["kick", "nobody"][..], false), (&["sessions"], true)] {
+    for (words, is_local) in [
+        (&["kick", "nobody"][..], false),
+        (&["user", "sessions", "--local"], true),
+    ] {
         let (status, said) = order(&proxy.site, words);
         assert_eq!(status, 0, "{said}");
         let place = proxy.site.path("admin");

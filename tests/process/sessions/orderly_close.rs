@@ -97,12 +97,13 @@ fn a_move_is_confirmed_only_when_the_backend_has_closed() {
         // More than all buffers hold: the proxy goes on reading.
         backend.write_all(&vec![b'x'; 16 << 20]).unwrap();
         thread::sleep(A_WHILE);
-        let is_waiting = !moving.is_finished() && list(proxy, &["sessions"]).len() == 1;
+        let is_waiting =
+            !moving.is_finished() && list(proxy, &["user", "sessions", "--local"]).len() == 1;
         // A very slow machine may have used up the proxy's limit.
         assert!(is_waiting || resets(proxy, "timeout") == "1.0");
         drop(backend);
     });
-    assert_eq!(list(proxy, &["sessions"]).len(), 0);
+    assert_eq!(list(proxy, &["user", "sessions", "--local"]).len(), 0);
 }
 
 #[test]
@@ -159,11 +160,11 @@ fn the_session_of_a_client_that_is_gone_lasts_until_the_backend_has_closed() {
     let proxy = &tier.proxies[0];
     drop(client);
     assert_eq!(read_to_close(&mut backend), "");
-    let is_listed = list(proxy, &["sessions"]).len() == 1;
+    let is_listed = list(proxy, &["user", "sessions", "--local"]).len() == 1;
     assert!(is_listed || resets(proxy, "timeout") == "1.0");
     drop(backend);
     wait_until("no session is left", || {
-        list(proxy, &["sessions"]).is_empty()
+        list(proxy, &["user", "sessions", "--local"]).is_empty()
     });
 }
 
@@ -222,7 +223,9 @@ fn fail_backend(fence_command: &str) -> (Tier<()>, Client, TcpStream) {
 fn a_move_does_not_wait_for_a_backend_that_the_fence_command_has_stopped() {
     let (tier, _client, _backend) = fail_backend("/bin/true");
     let proxy = &tier.proxies[0];
-    wait_until("the session ends", || list(proxy, &["sessions"]).is_empty());
+    wait_until("the session ends", || {
+        list(proxy, &["user", "sessions", "--local"]).is_empty()
+    });
     assert_eq!(resets(proxy, "backend_fenced"), "1.0");
     assert_eq!(resets(proxy, "timeout"), "0.0");
     wait_until("the status says so", || {
@@ -239,7 +242,9 @@ fn a_move_waits_for_a_backend_whose_fence_command_was_overruled() {
     proxy.wait_said("exit status: 1");
     let victim = backend.local_addr().unwrap().ip().to_string();
     give(proxy, &["backend", "health", "overrule", &victim]);
-    wait_until("the session ends", || list(proxy, &["sessions"]).is_empty());
+    wait_until("the session ends", || {
+        list(proxy, &["user", "sessions", "--local"]).is_empty()
+    });
     assert_eq!(resets(proxy, "backend_fenced"), "0.0");
     assert_eq!(resets(proxy, "timeout"), "1.0");
 }

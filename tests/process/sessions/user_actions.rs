@@ -51,7 +51,7 @@ fn sends_and_files<End: FnOnce() -> T + Send, T: Send>(
 fn a_move_waits_for_the_copy() {
     let tier = &start();
     sends_and_files(tier, |[_, other]| {
-        move || tier.answer(0, &["move", "--gentle", "5 min", "ann", &other])
+        move || tier.answer(0, &["user", "move", "--within", "5 min", "ann", &other])
     });
 }
 
@@ -59,7 +59,7 @@ fn a_move_waits_for_the_copy() {
 fn a_drain_waits_for_the_copy() {
     let tier = &start();
     sends_and_files(tier, |[home, _]| {
-        move || tier.answer(0, &["drain", &home, "--gentle", "5 min"])
+        move || tier.answer(0, &["backend", "drain", &home, "--within", "5 min"])
     });
 }
 
@@ -68,7 +68,7 @@ fn a_flush_waits_for_the_copy() {
     let tier = &start();
     sends_and_files(tier, |[home, _]| {
         tier.answer(0, &["update", &home, "0"]);
-        move || tier.answer(0, &["flush", "--gentle", "5 min", &home])
+        move || tier.answer(0, &["backend", "rebalance", "--within", "5 min", &home])
     });
 }
 
@@ -76,7 +76,7 @@ fn a_flush_waits_for_the_copy() {
 fn a_kick_waits_for_the_copy() {
     let tier = &start();
     sends_and_files(tier, |_| {
-        || tier.answer(0, &["kick", "--gentle", "5 min", "ann"])
+        || tier.answer(0, &["user", "kick", "--within", "5 min", "ann"])
     });
 }
 
@@ -89,7 +89,7 @@ fn a_leave_waits_for_the_copy() {
 #[test]
 fn a_suspension_waits_for_the_copy() {
     let tier = &start();
-    sends_and_files(tier, |_| || tier.answer(0, &["suspend", "ann"]));
+    sends_and_files(tier, |_| || tier.answer(0, &["user", "suspend", "ann"]));
 }
 
 #[test]

@@ -64,16 +64,28 @@ fn commands_complete(fencing: bool) {
     tier.answer(1, &["update", &tier.backend(1), "0"]);
     let hanging: Vec<Client> = homes.iter().map(|(user, _)| hang(&tier, user)).collect();
     let target = tier.backend(3);
-    tier.answer(1, &["drain", &tier.backend(2), "--rate", "100"]);
+    tier.answer(
+        1,
+        &[
+            "backend",
+            "drain",
+            &tier.backend(2),
+            "--now",
+            "--rate",
+            "100",
+        ],
+    );
     let site = &tier.proxies[1].site;
     let moves = [
         begin_order(site, &["move", "ann", &target, "--json"]),
         begin_order(
             site,
-            &["move", "ben", &target, "--json", "--gentle", "1 hour"],
+            &[
+                "user", "move", "ben", &target, "--json", "--within", "1 hour",
+            ],
         ),
     ];
-    let suspension = begin_order(site, &["suspend", "cleo"]);
+    let suspension = begin_order(site, &["user", "suspend", "cleo"]);
     let flush = begin_order(site, &["flush", &tier.backend(1)]);
     wait_until("the commands are given", || {
         let log = tier.proxies[1].log();

@@ -337,7 +337,7 @@ fn logins_under_way_finish_where_the_newest_process_places_their_users() {
     for client in [&mut greeted, &mut unanswered, &mut moved] {
         assert_eq!(client.ask("b NOOP"), "b OK done NOOP");
     }
-    let listed = tier.answer(0, &["sessions", "--json"]);
+    let listed = tier.answer(0, &["user", "sessions", "--local", "--json"]);
     assert_eq!(listed.matches("\"protocol\"").count(), 3);
 }
 
@@ -369,7 +369,7 @@ fn a_login_of_an_old_process_sends_nothing_to_the_backend_that_its_user_has_left
         assert!(answer.ends_with("Logged in at 1"), "{answer}");
         client
     });
-    let listed = tier.answer(0, &["sessions", "--json"]);
+    let listed = tier.answer(0, &["user", "sessions", "--local", "--json"]);
     assert!(!listed.contains("stays"), "no session yet: {listed}");
     drop(door);
     for (client, at) in clients.iter_mut().zip([1, 1, 0]) {

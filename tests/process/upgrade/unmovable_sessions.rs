@@ -107,7 +107,7 @@ fn sessions_go_on_through_several_upgrades_and_a_stop() {
     let oldest = line.succeed();
     let mut second = busy(ground.imap, "ben");
     let old = line.succeed();
-    let sessions = || order(&line.site, &["sessions", "--json"]).1;
+    let sessions = || order(&line.site, &["user", "sessions", "--local", "--json"]).1;
     wait_until("the last process knows both", || {
         sessions().matches("\"protocol\"").count() == 2
     });
@@ -204,7 +204,7 @@ mod interop {
             line.log().contains("new.example/fullchain.pem with ")
         });
         let sessions = || -> Vec<Value> {
-            let (status, said) = order(&line.site, &["sessions", "--json"]);
+            let (status, said) = order(&line.site, &["user", "sessions", "--local", "--json"]);
             assert_eq!(status, 0, "{said}");
             serde_json::from_str(&said).unwrap_or_else(|error| panic!("{error}: {said}"))
         };

@@ -90,7 +90,7 @@ fn a_proxy_that_has_left_stays_out_until_it_joins() {
         assert!(http(&line.site, "/metrics").contains("homing_mail_accepts 0"));
     }
     assert_eq!(stuck.line(), "", "the time of `leave` is over");
-    give(&line.site, &["join"]);
+    give(&line.site, &["proxy", "resume"]);
     drop(Client::log_in(ground.imap, "ann"));
     line.succeed();
     drop(Client::log_in(ground.imap, "ann"));
@@ -108,7 +108,7 @@ fn graceful_commands_go_on_in_the_new_process() {
     let sessions = ["ann", "ben", "cleo"].map(|name| busy(&ground, name));
     let mut stuck = busy(&ground, "dan");
     let home = |line: &Line, name| {
-        let session = first_row(&line.site, &["sessions", name]);
+        let session = first_row(&line.site, &["user", "sessions", "--local", name]);
         session["backend"].as_str().expect("a session").to_owned()
     };
     let homes = ["ben", "cleo"].map(|name| home(&line, name));
@@ -116,10 +116,10 @@ fn graceful_commands_go_on_in_the_new_process() {
     let (target, flushed) = (backends.find(|it| !homes.contains(it)).unwrap(), &homes[1]);
     give(&line.site, &["update", flushed, "0"]);
     let commands: [&[&str]; 4] = [
-        &["kick", "--gentle", "1 hour", "ann"],
-        &["move", "--gentle", "1 hour", "ben", &target],
-        &["flush", "--gentle", "1 hour", flushed],
-        &["kick", "--gentle", "4", "dan"],
+        &["user", "kick", "--within", "1 hour", "ann"],
+        &["user", "move", "--within", "1 hour", "ben", &target],
+        &["backend", "rebalance", "--within", "1 hour", flushed],
+        &["user", "kick", "--within", "4", "dan"],
     ];
     let waiting = upgrade_under(&mut line, &commands);
     let mut later = Client::log_in(ground.imap, "ann");
@@ -288,7 +288,8 @@ relay(new, old)
     fn a_program_that_takes_no_operators_over_goes_on_without_them() {
         let (mut line, ground) = before_older_program(8);
         let mut ann = busy(&ground, "ann");
-        let mut waiting = upgrade_under(&mut line, &[&["kick", "--gentle", "1 hour", "ann"]]);
+        let mut waiting =
+            upgrade_under(&mut line, &[&["user", "kick", "--within", "1 hour", "ann"]]);
         let output = waiting.remove(0).join().unwrap();
         let said = String::from_utf8_lossy(&output.stderr);
         assert!(said.contains("goes on with its deadline"), "{said}");
@@ -304,7 +305,7 @@ relay(new, old)
         let (mut line, ground) = before_older_program(2);
         let mut ann = busy(&ground, "ann");
         give(&line.site, &["ban", "127.0.0.5", "--for", "1 hour"]);
-        upgrade_under(&mut line, &[&["kick", "--gentle", "1 hour", "ann"]]);
+        upgrade_under(&mut line, &[&["user", "kick", "--within", "1 hour", "ann"]]);
         assert_eq!(ann.line(), "");
         for text in ["Kicked by admin", "forgets bans"] {
             wait_until(text, || line.log().contains(text));

@@ -134,12 +134,12 @@ fn a_backends_close_is_seen_while_its_client_takes_nothing() {
     let (mut crashed, login) = rig.log_in_at(0, BACKENDS[1], "crashed");
     fill_buffers(&rig, &mut crashed, &login);
     wait_until("both are listed", PATIENCE, || {
-        rig.list(0, "sessions").len() == 2
+        rig.list(0, "user sessions --local").len() == 2
     });
     closed.send("LOGOUT").unwrap();
     rig.backend(BACKENDS[1]).set(State::Dead);
     wait_until("the sessions end", PATIENCE, || {
-        rig.list(0, "sessions").is_empty()
+        rig.list(0, "user sessions --local").is_empty()
     });
     let rest: Vec<String> = (0..lines + 3).map_while(|_| closed.line().ok()).collect();
     assert_eq!(rest[lines..], ["* BYE", "a OK done"]);

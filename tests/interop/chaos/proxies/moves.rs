@@ -92,7 +92,7 @@ fn a_command_returns_when_the_sockets_are_gone_and_names_who_has_not_confirmed()
         format!("move ann {old}"),
         "kick ann".to_owned(),
         format!("flush {new}"),
-        format!("drain {new} --rate 100 --wait"),
+        format!("backend drain {new} --now --rate 100 --wait"),
     ] {
         let (unconfirmed, stderr) = command(&words);
         assert_eq!(unconfirmed, json!([missing]), "{words}");

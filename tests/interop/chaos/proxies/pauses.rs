@@ -50,7 +50,7 @@ fn a_login_that_a_pause_has_interrupted_goes_to_the_new_backend() {
     let rig = Rig::start(Spec::RING);
     let (_, first) = rig.log_in(0, "ann");
     let (old, new) = (first.backend, next_backend(first.backend));
-    rig.command(0, &format!("health hold {}", address(old)));
+    rig.command(0, &format!("backend health hold {}", address(old)));
     // The proxy has connected, and gets the greeting during its pause.
     let mut client = rig.begin_login(2, "ann", old);
     rig.pause(2);

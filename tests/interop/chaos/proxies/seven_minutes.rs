@@ -28,7 +28,9 @@ fn sessions_with_a_vanished_client_or_backend_end() {
     rig.wait_unacknowledged(0, &login);
     rig.heal();
     rig.cut(0, &[CLIENTS]);
-    let sessions = || rig.list(0, "sessions").len() + other.list(0, "sessions").len();
+    let sessions = || {
+        rig.list(0, "user sessions --local").len() + other.list(0, "user sessions --local").len()
+    };
     rig.within("the end of all sessions", LIMIT + SLACK, || {
         sleep(LIMIT - PATIENCE);
         assert_eq!(sessions(), 3);

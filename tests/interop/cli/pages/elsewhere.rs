@@ -90,7 +90,7 @@ const WORD_BY_WORD: [(&str, &str, &str); 27] = [
     (
         "homing backend health overrule 10.2.0.12",
         "tests/interop/health/fence/dovecots.rs",
-        r#"&["health", "overrule", "#,
+        r#"&["backend", "health", "overrule", "#,
     ),
     (
         "homing check --clients 1000000",

@@ -55,4 +55,4 @@ for _ in range(200):
 sys.exit(f"clients of each core: {clients}")
 END
 # The file has no admin listener, and this machine has a /run of its own.
-nsenter -t $proxy -n homing -c first.toml sessions > /dev/null
+nsenter -t $proxy -n homing -c first.toml user sessions --local > /dev/null

@@ -76,8 +76,8 @@ const BEFORE: [(&str, &str); 8] = [
         "homing proxy certificates man 10.1.0.5",
     ),
     (
-        "homing drain 10.2.0.12 --cancel",
-        "homing drain 10.2.0.12 --rate 1",
+        "homing backend drain 10.2.0.12 --cancel",
+        "homing backend drain 10.2.0.12 --now --rate 1",
     ),
     (
         "homing ban 192.0.2.0/24 --end",

@@ -200,7 +200,10 @@ fn users_fail_temporarily_and_do_not_expire_until_an_operator_overrules() {
     let reason = "exit status: 3: the controller does not answer";
     wait_reason(&tier, reason);
     for proxy in PROXIES {
-        assert!(tier.answer(proxy, &["health", "--wide"]).contains(reason));
+        assert!(
+            tier.answer(proxy, &["backend", "health", "--wide"])
+                .contains(reason)
+        );
         let (code, _, status) = tier.run(proxy, &["status"]);
         assert!(code == 0 && status.contains(reason), "{code}: {status}");
         assert!(status.contains(&format!("homing backend health overrule {victim}")));
@@ -219,7 +222,7 @@ fn users_fail_temporarily_and_do_not_expire_until_an_operator_overrules() {
     assert_not_at_successor(&tier, &name);
     assert_ne!(commands.wait_run(1).proxy, commands.wait_run(2).proxy);
 
-    tier.answer(2, &["health", "overrule", &victim.to_string()]);
+    tier.answer(2, &["backend", "health", "overrule", &victim.to_string()]);
     wait_at_successor(&tier, &name);
 }
 

@@ -212,7 +212,7 @@ fn a_copy_holds_the_users_place_in_both_tags_and_ends_at_its_time_limit() {
     });
     let run = tier.begin_at(0, "user migrate ann@example.org --to new --copy-timeout 10");
     wait_until("both places are held", PATIENCE, || {
-        tier.expect("sessions --json", 0, "")
+        tier.expect("user sessions --local --json", 0, "")
             .matches("\"command\": \"migrate\"")
             .count()
             == 2

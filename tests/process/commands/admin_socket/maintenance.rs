@@ -4,7 +4,7 @@ use super::{Site, Stand};
 
 /// What health says about the first backend.
 fn decision(stand: &Stand) -> String {
-    let rows = stand.json(&["health"]);
+    let rows = stand.json(&["backend", "health"]);
     let row = &rows.as_array().expect("a list")[0];
     row["decision"].as_str().expect("a word").to_owned()
 }
@@ -23,7 +23,9 @@ fn checked() -> Stand {
 fn a_drained_backend_is_back_with_its_weight_and_its_checks() {
     let stand = checked();
     let back = "127.99.0.1";
-    stand.ok(&["drain", back, "--rate", "1000", "--wait"]);
+    stand.ok(&[
+        "backend", "drain", back, "--now", "--rate", "1000", "--wait",
+    ]);
     stand.ok(&["down", back]);
     assert_eq!(stand.backend(back).0, 0);
     super::wait_until("status says who did it", || {
@@ -41,13 +43,15 @@ fn a_drained_backend_is_back_with_its_weight_and_its_checks() {
         "{said:?}"
     );
     assert_eq!(stand.backend(back).0, 100);
-    assert_eq!(stand.ok(&["drain", "--status", "--json"]).trim(), "[]");
+    assert!(stand.drain(back).is_null());
     super::wait_until("it is held", || decision(&stand) == "held");
 
     // With its checks.
-    stand.ok(&["drain", back, "--rate", "1000", "--wait"]);
+    stand.ok(&[
+        "backend", "drain", back, "--now", "--rate", "1000", "--wait",
+    ]);
     stand.ok(&["down", back]);
-    let said = stand.run(&["up", "--release", back]);
+    let said = stand.run(&["backend", "enable", back]);
     assert_eq!((said.status, said.err.as_str()), (Some(0), ""));
     assert_eq!(stand.backend(back).0, 100);
     super::wait_until("it is left to its checks", || {

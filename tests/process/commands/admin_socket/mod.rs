@@ -92,6 +92,13 @@ impl Stand {
         serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text}"))
     }
 
+    /// The drain of a backend, or null.
+    fn drain(&self, ip: &str) -> Value {
+        let backends = self.json(&["backend", "list"]);
+        let mut backends = backends.as_array().expect("a list").iter();
+        backends.find(|row| row["address"] == ip).expect("known")["drain"].clone()
+    }
+
     /// Weight and users of a backend.
     fn backend(&self, ip: &str) -> (u64, u64) {
         let hosts = self.json(&["status"]);
@@ -108,7 +115,9 @@ fn a_drain_takes_its_time_and_ends() {
     let (weight, users) = stand.backend("10.2.0.1");
     assert!(weight == 100 && users > 5, "{users}");
     let begun = clock::now();
-    let said = stand.json(&["drain", "10.2.0.1", "--rate", "10", "--wait"]);
+    let said = stand.json(&[
+        "backend", "drain", "10.2.0.1", "--now", "--rate", "10", "--wait",
+    ]);
     // The first leaves at once; the last one's move takes the kick delay.
     let least = Duration::from_millis((users - 1) * 100);
     assert!(begun.elapsed() >= least, "{:?}", begun.elapsed());
@@ -123,9 +132,9 @@ fn a_drain_takes_its_time_and_ends() {
     assert_eq!(stand.backend("10.2.0.1"), (0, 0));
     assert_eq!(stand.0.users(), USERS as u64, "nobody is lost");
     // The machine is mended.
-    stand.ok(&["drain", "10.2.0.1", "--cancel"]);
+    stand.ok(&["backend", "drain", "10.2.0.1", "--cancel"]);
     assert_eq!(stand.backend("10.2.0.1"), (100, 0));
-    assert_eq!(stand.json(&["drain", "--status"]), json!([]));
+    assert_eq!(stand.drain("10.2.0.1"), Value::Null);
     let log = stand.0.stop();
     for line in [
         "an operator drains backend 10.2.0.1: 10 users a second",
@@ -140,17 +149,17 @@ fn a_drain_takes_its_time_and_ends() {
 fn a_drain_goes_on_without_its_client_and_can_be_changed_and_cancelled() {
     let stand = Stand::new();
     let (_, users) = stand.backend("10.2.0.2");
-    stand.ok(&["drain", "10.2.0.2", "--rate", "2"]);
-    let status = || stand.json(&["drain", "10.2.0.2", "--status"])[0].clone();
+    stand.ok(&["backend", "drain", "10.2.0.2", "--now", "--rate", "2"]);
+    let status = || stand.drain("10.2.0.2");
     let moved = || status()["users_moved"].as_u64().expect("a number");
     wait_until("the second user", || moved() >= 2);
     assert_eq!(
         (&status()["state"], &status()["rate"]),
         (&json!("draining"), &json!(2))
     );
-    stand.ok(&["drain", "10.2.0.2", "--rate", "1"]);
+    stand.ok(&["backend", "drain", "10.2.0.2", "--now", "--rate", "1"]);
     assert_eq!(status()["rate"], 1);
-    stand.ok(&["drain", "10.2.0.2", "--cancel"]);
+    stand.ok(&["backend", "drain", "10.2.0.2", "--cancel"]);
     let (weight, left) = stand.backend("10.2.0.2");
     assert_eq!(weight, 100);
     assert!(left > 0 && left < users, "{left} of {users}");
@@ -158,24 +167,40 @@ fn a_drain_goes_on_without_its_client_and_can_be_changed_and_cancelled() {
     // There is nothing to wait for or to cancel any more.
     let said = stand.failed(&["drain", "10.2.0.2", "--wait"], 75);
     assert!(said.contains("there is no drain of it"), "{said}");
-    let said = stand.failed(&["drain", "10.2.0.2", "--cancel"], 68);
+    let said = stand.failed(&["backend", "drain", "10.2.0.2", "--cancel"], 68);
     assert!(said.contains("it is not being drained"), "{said}");
-    stand.failed(&["drain", "10.2.0.77", "--rate", "1", "--wait"], 68);
-    stand.failed(&["drain", "10.2.0.2"], 64);
-    stand.failed(&["drain", "10.2.0.2", "--rate", "0"], 64);
-    stand.failed(&["drain", "--rate", "1"], 64);
+    stand.failed(
+        &[
+            "backend",
+            "drain",
+            "10.2.0.77",
+            "--now",
+            "--rate",
+            "1",
+            "--wait",
+        ],
+        68,
+    );
+    stand.failed(
+        &["backend", "drain", "10.2.0.2", "--now", "--rate", "0"],
+        64,
+    );
+    stand.failed(&["backend", "drain", "--now", "--rate", "1"], 64);
     // Its weight was taken away by hand: then nobody knows what it was.
     stand.ok(&["update", "10.2.0.2", "0"]);
-    stand.ok(&["drain", "10.2.0.2", "--rate", "100"]);
-    assert_eq!(status()["vhosts_before"], json!(null));
+    stand.ok(&["backend", "drain", "10.2.0.2", "--now", "--rate", "100"]);
+    assert_eq!(status().get("vhosts_before"), Some(&Value::Null));
     // Another one gives it a weight: anyone who waits is told.
-    stand.ok(&["drain", "10.2.0.2", "--rate", "1"]);
+    stand.ok(&["backend", "drain", "10.2.0.2", "--now", "--rate", "1"]);
     stand.ok(&["update", "10.2.0.2", "50"]);
     stand.failed(&["drain", "10.2.0.2", "--wait"], 75);
     for last in [1, 3, 4] {
         stand.ok(&["down", &format!("10.2.0.{last}")]);
     }
-    let said = stand.failed(&["drain", "10.2.0.2", "--rate", "1"], 75);
+    let said = stand.failed(
+        &["backend", "drain", "10.2.0.2", "--now", "--rate", "1"],
+        75,
+    );
     assert!(
         said.contains("no other backend of its tag can accept the users"),
         "{said}"
@@ -231,8 +256,8 @@ fn a_users_place_is_explained() {
     wait_until("the move's end", || {
         of(&why("user1"), "state").as_deref() == Some("normal")
     });
-    stand.ok(&["drain", to, "--rate", "1"]);
-    let drained = stand.json(&["drain", "--status"])[0]["state"].clone();
+    stand.ok(&["backend", "drain", to, "--now", "--rate", "1"]);
+    let drained = stand.drain(to)["state"].clone();
     if why("user1")["current"] == to {
         assert_eq!(of(&why("user1"), "drain").as_deref(), drained.as_str());
     }
@@ -291,7 +316,9 @@ mod interop {
         let socket = stand.0.site.path("admin-socket").display().to_string();
         let (_, users) = stand.backend("10.2.0.3");
         let mut waiting = Command::new(PROGRAM)
-            .args(["drain", "10.2.0.3", "--rate", "4", "--wait", "-a", &socket])
+            .args([
+                "backend", "drain", "10.2.0.3", "--now", "--rate", "4", "--wait", "-a", &socket,
+            ])
             .stderr(Stdio::piped())
             .spawn()
             .expect("homing");

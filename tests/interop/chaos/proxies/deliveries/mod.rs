@@ -209,7 +209,12 @@ fn drain(path: &MailPath, proxy: usize, backend: usize) {
     let address = path.tier.backend(backend);
     fill(path, backend);
     let held = path.taps.hold(move |it| it.backend == backend);
-    let draining = path.begin(proxy, &["drain", &address, "--rate", "100", "--wait"]);
+    let draining = path.begin(
+        proxy,
+        &[
+            "backend", "drain", &address, "--now", "--rate", "100", "--wait",
+        ],
+    );
     wait_deliveries(path);
     drop(held);
     draining.finish();
@@ -217,7 +222,8 @@ fn drain(path: &MailPath, proxy: usize, backend: usize) {
     wait_deliveries(path);
     let later = path.taps.attempts().split_off(before);
     assert!(later.iter().all(|it| it.backend != backend), "{later:#?}");
-    path.begin(proxy, &["drain", &address, "--cancel"]).finish();
+    path.begin(proxy, &["backend", "drain", &address, "--cancel"])
+        .finish();
 }
 
 /// Gives a backend a third of the users: an earlier event may have emptied it.
