@@ -12,9 +12,7 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_loadgen");
 #[test]
 fn commands_arguments_and_options() {
     let facts = usage::of(&program("loadgen", PROGRAM), "loadgen");
-    for release in Release::all() {
-        release.hold("loadgen", &facts);
-    }
+    Release::last().hold("loadgen", &facts);
 }
 
 /// The result of the release itself is `result.json`.
@@ -33,13 +31,13 @@ fn results_that_were_saved_are_read_and_new_ones_have_all_that_they_had() {
         documents::shape("result", &serde_json::from_str(&text).unwrap(), &mut facts);
         facts
     };
-    for release in Release::all() {
+    let last = Release::last();
+    if crate::record::is_recording() {
+        return last.hold("result", &read(&last.file("result.json")));
+    }
+    last.hold("result", &read(&new));
+    for release in Release::earlier().into_iter().chain([last]) {
         let old = release.file("result.json");
-        if crate::record::is_recording() {
-            release.hold("result", &read(&old));
-            continue;
-        }
-        release.hold("result", &read(&new));
         let sheet = directory.path().join("sheet.svg");
         loadgen_takes(&["compare".as_ref(), &old, &old]);
         loadgen_takes(&["plot".as_ref(), "-o".as_ref(), &sheet, &old, &new]);

@@ -1,4 +1,4 @@
-//! What was written against a release keeps working: today's program is held against the records of every release
+//! What was written against a release keeps working: today's program is held against the records of the last release
 //! in `tests/golden/released/`. `record.sh` makes them, with the same code, from the programs of a release.
 //!
 //! Needs neither root nor a Dovecot.
@@ -23,7 +23,7 @@ fn homing() -> PathBuf {
 fn commands_arguments_and_options() {
     let mut facts = usage::of(&homing(), "homing");
     // The first page of help leaves out older spellings, so each recorded command is asked for its own.
-    let recorded = Release::all().iter().flat_map(Release::commands).collect();
+    let recorded = Release::last().commands();
     usage::add_unlisted(&homing(), &recorded, &mut facts);
     // What one process of Homing starts another one with, of another version perhaps.
     for words in [["run", "--take-over"].as_slice(), &["keeper"]] {
@@ -31,9 +31,7 @@ fn commands_arguments_and_options() {
             facts.add("homing", format!("{} is understood", words.join(" ")));
         }
     }
-    for release in Release::all() {
-        release.hold("commands", &facts);
-    }
+    Release::last().hold("commands", &facts);
 }
 
 #[test]
@@ -41,9 +39,7 @@ fn settings_and_their_defaults() {
     let output = Command::new(homing()).arg("settings").output();
     let text = String::from_utf8(output.expect("homing").stdout).expect("text");
     let facts = documents::settings(&text);
-    for release in Release::all() {
-        release.hold("settings", &facts);
-    }
+    Release::last().hold("settings", &facts);
 }
 
 #[test]
@@ -52,7 +48,5 @@ fn settings_files_that_a_release_started_with() {
     for name in start::all_that_start() {
         facts.add(&name, "starts");
     }
-    for release in Release::all() {
-        release.hold("starts", &facts);
-    }
+    Release::last().hold("starts", &facts);
 }

@@ -1,11 +1,11 @@
 #!/bin/sh
-# Records what a release has, so that every later one is held to it (tests/compat/released/mod.rs):
+# Records what a release has, so that the next one is held to it (tests/compat/released/mod.rs):
 #
 #   tests/compat/released/record.sh PROGRAMS NAME COMMIT
 #
 # PROGRAMS is the directory of the release's built programs, homing and loadgen; COMMIT is the one that they were built
-# from, which `make test-released` builds again. The records are in tests/golden/released/NAME. NAME is the version,
-# or the commit if an earlier release has that version. Needs faketime.
+# from, which `make test-released` builds again. The records are in tests/golden/released/NAME, where NAME is the
+# version. Of the release before, only the files that it has written are kept, in tests/golden/stored. Needs faketime.
 set -eu
 
 [ $# -eq 3 ] || {
@@ -26,8 +26,16 @@ version=$(git show "$commit:Cargo.toml" | sed -n 's/^version = "\(.*\)"$/\1/p')
 export HOMING_RECORD_RELEASE="$programs" HOMING_RECORD_INTO="$into"
 mkdir -p "$into"
 echo "$commit" > "$into/commit"
-# Nothing of it is corrected yet.
-[ -e "$into/corrected.txt" ] || : > "$into/corrected.txt"
 # The load generator's tests need the result that the first leave.
 ${CARGO:-cargo} test --workspace --test integration compat::released::
 ${CARGO:-cargo} test --workspace --test generator released::
+
+for earlier in tests/golden/released/*; do
+    name=${earlier##*/}
+    [ "$name" != "$2" ] || continue
+    mkdir -p "tests/golden/stored/$name"
+    for file in state state.txt dump.toml dump.txt result.json; do
+        mv "$earlier/$file" "tests/golden/stored/$name/"
+    done
+    rm -r "$earlier"
+done

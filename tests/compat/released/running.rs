@@ -103,39 +103,51 @@ const DOCUMENTS: [&str; 23] = [
 
 #[test]
 fn a_running_director_with_a_releases_state() {
-    for release in Release::all() {
-        if record::is_recording() {
-            leave_files(&release);
-        }
-        let (homing, _network) = run(&release);
-        let http = At::Unix(homing.site.path("http"));
-        let get = |path| Request::new("GET", path).send(&http).expect(200);
-        wait_until("all checks have answered", || {
-            get("/metrics")
-                .body
-                .matches("\nhoming_backend_check_up{")
-                .count()
-                >= 4
+    let release = Release::last();
+    if record::is_recording() {
+        leave_files(&release);
+    }
+    let (homing, _network) = run(&release);
+    let http = At::Unix(homing.site.path("http"));
+    let get = |path| Request::new("GET", path).send(&http).expect(200);
+    wait_until("all checks have answered", || {
+        get("/metrics")
+            .body
+            .matches("\nhoming_backend_check_up{")
+            .count()
+            >= 4
+    });
+    let metrics_with_faults = || {
+        let mut body = String::new();
+        wait_until("the verdict has each backend whose checks fail", || {
+            body = get("/metrics").body;
+            has_all_faults(&body)
         });
-        let metrics_with_faults = || {
-            let mut body = String::new();
-            wait_until("the verdict has each backend whose checks fail", || {
-                body = get("/metrics").body;
-                has_all_faults(&body)
-            });
-            body
-        };
-        metrics_with_faults();
-        let topics = [
-            ("state", saved(&release)),
-            ("admin", orders(&homing)),
-            ("dump", dump(&homing, &release)),
-            ("json", results(&homing)),
-            ("http", documents::routes(&get("/api/openapi.json").json())),
-            ("metrics", metrics(&metrics_with_faults())),
-        ];
+        body
+    };
+    metrics_with_faults();
+    let topics = [
+        ("state", saved(&release)),
+        ("admin", orders(&homing)),
+        ("dump", dump(&homing, &release)),
+        ("json", results(&homing)),
+        ("http", documents::routes(&get("/api/openapi.json").json())),
+        ("metrics", metrics(&metrics_with_faults())),
+    ];
+    homing.stop();
+    release.hold_all(&topics.each_ref().map(|(topic, facts)| (*topic, facts)));
+}
+
+#[test]
+fn the_state_files_and_dumps_of_earlier_releases_open_whole() {
+    for release in Release::earlier() {
+        let (homing, _network) = run(&release);
+        let state = saved(&release);
+        let dump = dump(&homing, &release);
+        let users = json(&command(&homing, "map --json"));
         homing.stop();
-        release.hold_all(&topics.each_ref().map(|(topic, facts)| (*topic, facts)));
+        release.hold_all(&[("state", &state), ("dump", &dump)]);
+        assert_eq!(users.as_array().map(Vec::len), Some(13), "{users}");
     }
 }
 

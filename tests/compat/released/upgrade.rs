@@ -78,13 +78,12 @@ fn leave(release: &Release) {
 
 #[test]
 fn what_a_release_transfers_is_understood() {
-    for release in Release::all() {
-        if is_recording() {
-            leave(&release);
-        }
-        let bytes = fs::read(release.file("takeover")).expect("frames");
-        release.hold("takeover", &understood(&bytes));
+    let release = Release::last();
+    if is_recording() {
+        leave(&release);
     }
+    let bytes = fs::read(release.file("takeover")).expect("frames");
+    release.hold("takeover", &understood(&bytes));
 }
 
 fn understood(mut bytes: &[u8]) -> Facts {

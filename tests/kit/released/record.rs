@@ -1,4 +1,5 @@
-//! What a release had: files of lines "subject: fact" in `tests/golden/released/VERSION/`.
+//! What a release had: files of lines "subject: fact". `tests/golden/released/VERSION/` has all of the last release,
+//! and `tests/golden/stored/VERSION/` only the files that an earlier one has written.
 //!
 //! A fact "needs …" is a demand. All other facts of a release must still hold. Demands may go; none may be added
 //! to a subject that the release had.
@@ -39,19 +40,31 @@ pub fn is_recording() -> bool {
 pub struct Release(PathBuf);
 
 impl Release {
-    /// All releases; when one is being recorded, only that.
-    pub fn all() -> Vec<Release> {
+    /// The last release, or the one that is being recorded.
+    pub fn last() -> Release {
         if is_recording() {
             let place = PathBuf::from(env::var_os(INTO).expect(INTO));
             fs::create_dir_all(&place).expect("a directory for the records");
-            return vec![Release(place)];
+            return Release(place);
         }
-        let place = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("golden/released");
-        let entries = fs::read_dir(&place).expect("records");
-        let all: Vec<_> = entries
-            .map(|it| Release(it.expect("a record").path()))
-            .collect();
-        assert!(!all.is_empty(), "no records in {}", place.display());
+        let mut recorded = Release::below("released");
+        assert_eq!(recorded.len(), 1, "only the last release is kept whole");
+        recorded.remove(0)
+    }
+
+    /// The releases before the last. Each has a state file, a dump and a result of the load generator.
+    pub fn earlier() -> Vec<Release> {
+        if is_recording() {
+            return Vec::new();
+        }
+        Release::below("stored")
+    }
+
+    fn below(folder: &str) -> Vec<Release> {
+        let golden = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("golden");
+        let entries = fs::read_dir(golden.join(folder)).expect("records");
+        let all = Vec::from_iter(entries.map(|entry| Release(entry.expect("a record").path())));
+        assert!(!all.is_empty(), "no records in tests/golden/{folder}");
         all
     }
 
@@ -72,14 +85,19 @@ impl Release {
         lines.map(str::to_owned).collect()
     }
 
+    fn lines_if_recorded(&self, name: &str) -> BTreeSet<String> {
+        if self.file(name).exists() {
+            self.lines(name)
+        } else {
+            BTreeSet::new()
+        }
+    }
+
     /// The commands that it has recorded, such as `homing ring status`. One that is being recorded has none yet.
     pub fn commands(&self) -> BTreeSet<String> {
-        let recorded = self
-            .file("commands.txt")
-            .exists()
-            .then(|| self.lines("commands.txt"));
         let command = |line: String| Some(line.strip_suffix(": is a command")?.to_owned());
-        recorded.into_iter().flatten().filter_map(command).collect()
+        let recorded = self.lines_if_recorded("commands.txt");
+        recorded.into_iter().filter_map(command).collect()
     }
 
     /// Holds the facts of today's program against those of the release, or records them.
@@ -99,7 +117,8 @@ impl Release {
                 let text: Vec<_> = today.0.iter().map(|line| format!("{line}\n")).collect();
                 fs::write(self.file(&name), text.concat()).expect("a record");
             } else {
-                all.extend(broken(&self.lines(&name), &today.0, &self.lines(CORRECTED)));
+                let corrected = self.lines_if_recorded(CORRECTED);
+                all.extend(broken(&self.lines(&name), &today.0, &corrected));
             }
         }
         assert!(
