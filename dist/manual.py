@@ -3,7 +3,6 @@
 
 docs/README.md has the contents. The pages keep their places, so the same links work in the repository and in the site.
 The developers' pages, which ARCHITECTURE.md lists, are folded below one entry and left out of the search.
-Each row of docs/moved.md becomes a redirect.
 If PATH has no mdbook, it is installed below the target directory: by micromamba if there is one, and else by cargo.
 """
 
@@ -20,7 +19,6 @@ from html.parser import HTMLParser
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 CONTENTS = "docs/README.md"
 ARCHITECTURE = "ARCHITECTURE.md"
-MOVED = "docs/moved.md"
 PICTURES = "docs/images"
 MDBOOK_VERSION = "0.5.2"
 # Without the default preprocessors a README.md keeps its name, and so do the links to it.
@@ -37,7 +35,6 @@ fold.enable = true
 search.use-boolean-and = true
 """
 ENTRY = re.compile(r"( *)- \[(.+?)\]\((.+?)\)")
-MOVED_ROW = re.compile(r"^\| `(.+?)\.md` \| \[.+?\]\((.+?)\.md\)", re.MULTILINE)
 
 
 def mdbook() -> str:
@@ -67,9 +64,6 @@ def developer_pages() -> dict[str, str]:
 def book_settings() -> str:
     """mdBook's book.toml."""
     lines = [f'search.chapter."{page}".enable = false' for page in (ARCHITECTURE, *developer_pages())]
-    for old, link in MOVED_ROW.findall((ROOT / MOVED).read_text(encoding="utf-8")):
-        new = os.path.relpath(f"docs/{link}", os.path.dirname(old))
-        lines.append(f'redirect."/{old}.html" = "{new}.html"')
     return BOOK + "\n".join(lines) + "\n"
 
 

@@ -1,13 +1,11 @@
-//! Each link that the program prints, or that a shipped file carries, leads to a page. So do those of releases.
+//! Each link that the program prints, or that a shipped file carries, leads to a page. So do those of the last
+//! release.
 
 use std::fs;
 
 use homing_kit::manual;
 
 use super::{all_files, files, say};
-
-/// The table of former paths, from which the site makes its redirects.
-const MOVED: &str = "docs/moved.md";
 
 /// The anchor of a heading, as mdBook and GitHub make it.
 fn anchor(heading: &str) -> String {
@@ -25,16 +23,6 @@ fn exists(link: &str) -> bool {
     let lines = text.split("```").step_by(2).flat_map(str::lines);
     let mut headings = lines.filter(|line| line.starts_with('#'));
     section.is_empty() || headings.any(|heading| anchor(heading) == section)
-}
-
-/// Where the site sends a link whose page has moved.
-fn redirect(link: &str) -> Option<String> {
-    let (page, section) = link.split_once('#').unwrap_or((link, ""));
-    let table = manual::read(MOVED);
-    let (_, row) = table.split_once(&format!("| `{page}` |"))?;
-    let (_, rest) = row.split_once("](")?;
-    let (target, _) = rest.split_once(')')?;
-    Some(format!("docs/{target}#{section}"))
 }
 
 /// The links into the manual that a text has. A capitalised section behind a comma becomes an anchor.
@@ -80,13 +68,12 @@ fn links_of_the_program_and_of_shipped_files_lead_to_a_page() {
 }
 
 #[test]
-fn links_of_releases_lead_to_a_page() {
+fn links_of_the_last_release_lead_to_a_page() {
     let mut broken = Vec::from_iter(
         include_str!("released_links.txt")
             .lines()
             .map(str::to_owned),
     );
-    broken.retain(|line| !line.starts_with('#'));
-    broken.retain(|link| !exists(redirect(link).as_ref().unwrap_or(link)));
+    broken.retain(|line| !line.starts_with('#') && !exists(line));
     say(&broken);
 }
