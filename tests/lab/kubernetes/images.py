@@ -15,7 +15,7 @@ DEBIAN = Path("/var/cache/homing/trixie")
 # The accounts that dist/oci/Containerfile and dist/compose/dovecot.Containerfile make.
 HOMING_ID = 998
 VMAIL_ID = 5000
-RELEASED_VERSION = "1.0.0"
+RELEASED_VERSION = "1.4.0"
 ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 
 

@@ -83,9 +83,7 @@ def reinstall(directory: Path) -> str:
 
 def upgrade_chart(_: Scene) -> None:
     """With --reuse-values, under which the values that the released chart lacks have no defaults."""
-    mounted = get("configmap mail-homing")["data"]["homing.toml"]
     shell(f"{UPGRADE} --set commonLabels.team=mail")
-    expect(get("configmap mail-homing")["data"]["homing.toml"] == mounted, "the old pods' configuration has changed")
     shell(f"{ROLLOUT}\nhelm test mail")
     shell(f"helm rollback mail\n{ROLLOUT}")
 

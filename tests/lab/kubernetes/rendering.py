@@ -160,9 +160,6 @@ def check_revisions() -> None:
     objects = render(ALL_VALUES)
     expect(objects == render(ALL_VALUES), "two renderings differ despite existing Secrets")
     expect(pod_template(objects) == pod_template(render(f"{ALL_VALUES} --set replicas=4")), "scaling restarts the pods")
-    pinned = configuration(render(f"{ALL_VALUES} --set image.tag=1.0.0"))
-    for settings in [pinned, objects["ConfigMap/mail-homing"]["data"]["homing.toml"]]:
-        expect("backend_auto_add" not in settings, "1.0.0 gets a setting that it rejects")
 
 
 def check_pages() -> None:

@@ -18,7 +18,7 @@ Without an argument all phases run:
     list-backend      a new entry of backends.servers joins, and a removed one stays out
     fence             the fence command deletes the pod of a failed backend
     reinstall         three replicas on the volumes of five, by Helm and rendered twice; scaling down; an eviction
-    released          uninstalling; an upgrade from the chart 1.0.0, and a rollback
+    released          uninstalling; an upgrade from the chart 1.4.0, and a rollback
 
 The cluster has one node. Its network ignores NetworkPolicies, and its pods have no resource limits.
 
@@ -26,7 +26,7 @@ Needs root and `tests/setup.sh kubernetes`. Everything runs in namespaces of its
 network, and ends with this program. The logs and mailboxes of a failed run are kept.
 
     HOMING             the program; without it target/debug/homing
-    HOMING_RELEASED    the program 1.0.0, for the chart of that release; without it HOMING
+    HOMING_RELEASED    the program 1.4.0, for the chart of that release; without it HOMING
 """
 
 import os

@@ -111,9 +111,8 @@ tls_verify = false
   "http_tls_cert" "/etc/homing/http/tls.crt"
   "http_tls_key" "/etc/homing/http/tls.key"
 -}}
-{{- /* The targets of SRV records join without this setting, which the image 1.0.0 rejects. */ -}}
-{{- $listed := or $backends.servers (.Values.settings).backends (.Values.settings).director_mail_servers -}}
-{{- if and $listed (not (regexMatch "^v?1[.]0[.]0" .Values.image.tag)) -}}
+{{- /* The targets of SRV records join without this setting. */ -}}
+{{- if or $backends.servers (.Values.settings).backends (.Values.settings).director_mail_servers -}}
 {{- $_ := set $settings "backend_auto_add" true -}}
 {{- end -}}
 {{- if .Values.tls.secretName -}}

@@ -1,6 +1,6 @@
 {{/*
-`helm upgrade --reuse-values` keeps the defaults of the installed chart. So every template must accept that a value is
-missing which the chart 1.0.0 did not have, as (.Values.serviceAccount).name does.
+`helm upgrade --reuse-values` keeps the defaults of the chart that a site has first installed. So every template must
+accept that a value is missing which an earlier chart did not have, as (.Values.serviceAccount).name does.
 */}}
 
 {{- define "homing.name" -}}

@@ -94,7 +94,7 @@ spec:
                   - -c
                   - |
                     sleep {{ .Values.shutdown.delaySeconds }}
-                    homing leave -a /run/homing/admin --gentle {{ .Values.shutdown.sessionSeconds }} --wait
+                    homing proxy drain -a /run/homing/admin --force --within {{ .Values.shutdown.sessionSeconds }}s --wait
           volumeMounts:
             {{- include "homing.volumeMounts" . | nindent 12 }}
       volumes:
