@@ -17,7 +17,7 @@ use super::subject::Subject;
 use homing_mail::Secret;
 use homing_tls::key_exchange::all_groups;
 use homing_tls::trust::{self, TrustFileError};
-use homing_wire::secret_file::{self, Line};
+use homing_wire::secret_file;
 
 /// Anyone who can connect gets a signature against which to try guesses. 32 hexadecimal digits have 128 bits.
 const MIN_LENGTH: usize = 32;
@@ -43,13 +43,6 @@ pub(super) enum SecretError {
     Monotonous,
     #[error("it has more than {MAX_SECRETS} secrets, one on each line: remove the old ones")]
     TooMany,
-    #[error(
-        "line {0} is a comment, which Homing 1.0.0 uses as the secret: anyone who knows it can join that ring, and \
-         this proxy would split it. On all proxies: (1) put the same secret on the line after the comments, and \
-         reload; (2) move the comments below the secret, and reload; (3) try again here. If no proxy \
-         runs 1.0.0, only add a line with a single # at the top"
-    )]
-    CommentSigns(usize),
     #[error("no key can be derived from it")]
     Derivation,
     #[error("no certificate can be made from it: {0}")]
@@ -82,25 +75,7 @@ pub(super) fn derive(
 
 /// The secrets in the text of a file, the signing one first.
 fn secrets(text: &[u8]) -> Result<Vec<&[u8]>, SecretError> {
-    if let Some(comment) = comment_that_signed(text) {
-        return Err(SecretError::CommentSigns(comment.number));
-    }
-    checked(secret_file::entries_or_only_line(text))
-}
-
-/// The comment by which 1.0.0 signs, if it accepts this file. It has no comments, and signs by the first line.
-///
-/// No proxy can tell whether one of 1.0.0 is in its ring or about to return. A comment that is too short for a secret
-/// proves that none runs with this file.
-fn comment_that_signed(text: &[u8]) -> Option<Line<'_>> {
-    let mut lines = secret_file::lines(text);
-    let first = lines.next().filter(Line::is_comment)?;
-    let is_only_line = lines.next().is_none();
-    let was_accepted = checked(secret_file::lines(text)).is_ok();
-    (was_accepted && !is_only_line).then_some(first)
-}
-
-fn checked<'a>(lines: impl Iterator<Item = Line<'a>>) -> Result<Vec<&'a [u8]>, SecretError> {
+    let lines = secret_file::entries_or_only_line(text);
     let secrets = Vec::from_iter(lines.map(|line| line.trimmed()));
     if secrets.len() > MAX_SECRETS {
         return Err(SecretError::TooMany);
@@ -148,6 +123,7 @@ mod tests {
         for text in [
             format!("# Ansible managed\n{SECRET}\n"),
             format!("{SECRET}\r\n{HEADER}\r\n"),
+            format!("{HEADER}\n{SECRET}\n"),
             format!("#\n{HEADER}\n\n{SECRET}"),
             format!("{}{SECRET}\n", format!("{HEADER}\n").repeat(4)),
         ] {
@@ -163,17 +139,8 @@ mod tests {
     }
 
     #[test]
-    fn a_file_by_whose_comment_1_0_0_signs_is_rejected() {
-        for (text, line) in [
-            (format!("{HEADER}\n{SECRET}\n"), 1),
-            (format!("\n  {HEADER}\n{SECRET}\n"), 2),
-            (format!("{HEADER}\n{HEADER}\n"), 1),
-        ] {
-            let error = secrets(text.as_bytes()).unwrap_err();
-            assert!(
-                matches!(error, SecretError::CommentSigns(number) if number == line),
-                "{text}: {error}"
-            );
-        }
+    fn comments_alone_are_no_secret() {
+        let text = format!("{HEADER}\n{HEADER}\n");
+        assert!(secrets(text.as_bytes()).unwrap().is_empty());
     }
 }

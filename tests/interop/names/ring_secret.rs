@@ -1,8 +1,7 @@
-//! Comments in `director_ring_secret_file`. `tests/lab/beside/ring_secret.rs` has the same steps with the real 1.0.0.
+//! Comments in `director_ring_secret_file`.
 
 use std::fs;
 
-use homing_kit::standalone::homing::run;
 use homing_kit::standalone::wait_until;
 
 use crate::interop::names::pods::{Cluster, Pod, SECRET, wait_for_ring, zone};
@@ -24,26 +23,17 @@ fn a_rolling_restart_keeps_the_ring_and_the_comment_admits_nobody() {
     let write = |text: String| fs::write(tier.path("secret"), text).unwrap();
     let first = tier.start(1, 11);
 
-    write(format!("{HEADER}{SECRET}"));
-    let why = first.line.upgrade_in_vain();
-    assert!(why.contains("line 1 is a comment"), "{why}");
-    let site = tier.site(2).set("director_name", "'proxy-2'");
-    site.write();
-    let (status, _, errors) = run(tier.dns.resolving(&site.command()));
-    assert_eq!(status, 78, "{errors}");
-    assert!(errors.contains("move the comments below"), "{errors}");
-
     write(format!("{SECRET}{HEADER}"));
     let second = tier.start(2, 12);
     wait_for_ring(&[&first, &second]);
     drop(first);
-    write(format!("#\n{HEADER}{SECRET}"));
+    write(format!("{HEADER}{SECRET}"));
     let first = tier.start(1, 11);
     wait_for_ring(&[&first, &second]);
 
     leave_alone(second, &first);
-    // The second stranger signs by the comment, as 1.0.0 does.
-    for stranger in [format!("#\n{HEADER}{OTHER_SECRET}"), HEADER.to_owned()] {
+    // The second stranger has the comment as its secret.
+    for stranger in [format!("{HEADER}{OTHER_SECRET}"), HEADER.to_owned()] {
         write(stranger);
         let stranger = tier.start(2, 12);
         stranger.wait_log("director_ring_secret_file");
