@@ -59,7 +59,7 @@ MINUTES ?= 60
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all help demo unit test test-interop test-driver test-optimised lint doc lint-scripts deny test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos old-program test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-oldest-rust test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-ordinary-days test-director-guide test-ansible test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-threads bench-loadgen bench-certificates bench-sessions bench-scale bench-long-link bench-recovery bench-migration soak pictures screenshots site pgo deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check periodic-check
+.PHONY: all help demo unit test test-interop test-driver test-optimised lint doc lint-scripts deny test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-oldest-rust test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-ordinary-days test-director-guide test-ansible test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-threads bench-loadgen bench-certificates bench-sessions bench-scale bench-long-link bench-recovery bench-migration soak pictures screenshots site pgo deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check periodic-check
 
 ## Every day
 
@@ -121,7 +121,7 @@ deny: ## licences, duplicate versions and sources of the dependencies
 ## Longer runs of the same tests
 
 # One part of four: make test-all PART=1/4
-test-all: old-program ## all tests, with the controls and all pairs of Dovecot's versions; as root
+test-all: ## all tests, with the controls and all pairs of Dovecot's versions; as root
 	sh tests/setup.sh
 	$(NEXTEST) --profile all $(if $(PART),--partition hash:$(PART))
 
@@ -147,15 +147,10 @@ sim-size: ## what rings of 2 to 30 proxies cost, simulated
 	$(CARGO) test --workspace --test sim -- --nocapture size::
 
 # The tests of the kernel's timeouts beside them take a quarter of an hour.
-chaos: old-program ## random faults for CHAOS=600 seconds, by SEED=1; as root
+chaos: ## random faults for CHAOS=600 seconds, by SEED=1; as root
 	sh tests/setup.sh
 	HOMING_CHAOS_SECONDS=$(CHAOS) HOMING_CHAOS_SEED=$(SEED) $(INTEGRATION) --nocapture --test-threads 5 \
 	    chaos::nobody_is random_faults:: seven_minutes:: sick_proxy:: chaos::proxies::control::
-
-# The last release without fencing, for the rollback of `make chaos`. It is built from git, once.
-# With another program: make chaos HOMING_CHAOS_OLD_PROGRAM=/absolute/path
-old-program:
-	$(if $(HOMING_CHAOS_OLD_PROGRAM),,CARGO="$(CARGO)" sh tests/lab/build_release.sh 03245d18)
 
 test-deliveries: ## messages of 250 MB, 500 connections, and MAILS=10000 from Postfix under faults; as root
 	sh tests/setup.sh

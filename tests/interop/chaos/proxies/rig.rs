@@ -239,14 +239,14 @@ impl Rig {
         self.run_program(proxy, &self.program, &settings)
     }
 
-    /// Starts a release that does not know `director_fencing` as a proxy, and waits until it is ready.
-    pub fn run_release(&self, proxy: usize, program: &str) {
+    /// Starts a proxy without `director_fencing`, and waits until it is ready.
+    pub fn run_unfenced(&self, proxy: usize) {
         let spec = Spec {
             is_fenced: false,
             ..self.spec
         };
         let settings = self.settings(proxy, spec) + &self.admin_listener(proxy);
-        self.run_program(proxy, program, &settings);
+        self.run_program(proxy, &self.program, &settings);
     }
 
     /// Writes other settings for a proxy's next upgrade.

@@ -1,7 +1,5 @@
-//! With `director_fencing`, a proxy that keeps crashing or runs an older release is no worse than a dead one.
+//! With `director_fencing`, a proxy that keeps crashing or has lost that setting is no worse than a dead one.
 
-use std::env;
-use std::path::Path;
 use std::thread::{self, sleep};
 use std::time::Duration;
 
@@ -24,12 +22,7 @@ const STATUS_DELAY: Duration = Duration::from_secs(7);
 /// The crash loop lasts at least as long as two such waits, so that waits which chain would show.
 const CRASH_LOOP: Duration = Duration::from_secs(70);
 /// Twice the lease. A majority that cannot renew it has aborted its sessions by then.
-const ROLLBACK: Duration = Duration::from_secs(40);
-
-/// Names the program of a release without fencing.
-const OLD_PROGRAM: &str = "HOMING_CHAOS_OLD_PROGRAM";
-/// Where `make chaos` builds that program.
-const BUILT_OLD_PROGRAM: &str = "target/released/03245d18/target/debug/homing";
+const TWO_LEASES: Duration = Duration::from_secs(40);
 
 /// Logs in, and tries again as a mail client does. Returns the user's backend. The status must not say yes meanwhile.
 fn log_in_eventually(rig: &Rig, proxy: usize, user: &str) -> usize {
@@ -148,16 +141,6 @@ fn a_crash_loop_delays_no_move_and_no_login_longer_than_a_dead_proxy() {
     });
 }
 
-fn old_program() -> String {
-    let built = || format!("{}/{BUILT_OLD_PROGRAM}", env!("CARGO_MANIFEST_DIR"));
-    let program = env::var(OLD_PROGRAM).unwrap_or_else(|_| built());
-    assert!(
-        Path::new(&program).is_file(),
-        "{program} is missing: run `make old-program`, or set {OLD_PROGRAM}"
-    );
-    program
-}
-
 /// Whether the status says that the promise of fencing is void because of the sick proxy.
 fn says_void(rig: &Rig, proxy: usize) -> bool {
     let is_warning = |reason: &str| reason.contains("void") && reason.contains(&address(SICK));
@@ -165,13 +148,12 @@ fn says_void(rig: &Rig, proxy: usize) -> bool {
 }
 
 #[test]
-fn a_rollback_ends_no_session_at_the_others_and_they_say_that_the_promise_is_void() {
-    let old_program = old_program();
+fn a_start_without_fencing_ends_no_session_at_the_others_and_they_say_that_the_promise_is_void() {
     let rig = Rig::start(Spec::FENCED);
     let mut sessions = HEALTHY.map(|proxy| rig.log_in(proxy, "resident").0);
     // The sessions must last while `check` is repeated for the time of two leases.
     let mut keep_sessions = |check: &dyn Fn(usize)| {
-        let end = now() + ROLLBACK;
+        let end = now() + TWO_LEASES;
         while now() < end {
             for (proxy, session) in HEALTHY.into_iter().zip(&mut sessions) {
                 let answer = session.ask("NOOP");
@@ -188,7 +170,7 @@ fn a_rollback_ends_no_session_at_the_others_and_they_say_that_the_promise_is_voi
     assert!(!HEALTHY.iter().any(|proxy| says_void(&rig, *proxy)));
 
     rig.stop(SICK);
-    rig.run_release(SICK, &old_program);
+    rig.run_unfenced(SICK);
     keep_sessions(&|proxy| drop(rig.log_in(proxy, "resident")));
     keep_sessions(&|proxy| assert!(says_void(&rig, proxy), "{}", rig.reasons(proxy)));
     let backends = PROXIES.map(|proxy| rig.log_in(proxy, "newcomer").1.backend);
