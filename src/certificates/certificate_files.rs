@@ -1,5 +1,5 @@
-//! Files of certificates and their keys: which there are, what is in them, and whether they have changed. Root reads them
-//! at a start, and the keeper from then on, since the user who runs often may not.
+//! Files of certificates and their keys: which there are, and what is in them. Root reads them at a start, and the
+//! keeper from then on, since the user who runs often may not.
 
 use std::fmt::Display;
 use std::fs::{File, Metadata};
@@ -10,8 +10,6 @@ use homing_mail::Secret;
 use serde::{Deserialize, Serialize};
 
 use crate::certificate_pattern::{Found, Pattern, is_absent};
-pub use homing_os::files::Mark;
-use homing_os::files::mark;
 use homing_settings::Certificate;
 use homing_tls::chain::{Chain, ChainError};
 use homing_tls::pem::FormatError;
@@ -46,7 +44,7 @@ impl PatternFault {
 }
 
 /// What is in the files of a pair.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone)]
 pub struct Content {
     /// The files that the content came from, without `*`.
     pub pair: Certificate,
@@ -101,13 +99,6 @@ impl Content {
                 is_of_key: false,
             }),
         }
-    }
-
-    /// Whether the content belongs to this pair of the configuration, which may be a pattern.
-    pub(crate) fn is_of(&self, pair: &Certificate) -> bool {
-        let pattern = Pattern::new(pair).filter(|_| self.found);
-        pattern.is_some_and(|pattern| pattern.pair_of(&self.pair.cert).is_some())
-            || self.pair == *pair
     }
 
     /// The certificate's names and dates. The key is loaded only if the files are unusual.
@@ -225,35 +216,6 @@ pub fn are_few(pairs: &[Certificate]) -> bool {
         .is_none()
 }
 
-/// Pairs of the settings that `contents` say nothing of, not even why they cannot be read.
-pub fn missing<'p>(pairs: &'p [Certificate], contents: &[Content]) -> Vec<&'p Certificate> {
-    let is_missing = |pair: &&Certificate| !contents.iter().any(|it| it.is_of(pair));
-    pairs.iter().filter(is_missing).collect()
-}
-
-/// Encodes the files' contents for another process.
-pub fn encode(contents: &[Content]) -> Secret {
-    homing_wire::upgrade::encode(&contents)
-}
-
-/// What [`encode`] has made. `None`: it is something else.
-pub fn decode(bytes: &[u8]) -> Option<Vec<Content>> {
-    let mut contents: Vec<Content> = postcard::from_bytes(bytes).ok()?;
-    for Content { pair, files, .. } in &mut contents {
-        if let Err(file) = files {
-            *file = file.clone().received_for(pair);
-        }
-    }
-    Some(contents)
-}
-
-/// Changes when anything that [`read`] would read has changed.
-pub fn marks(pairs: &[Certificate]) -> Vec<Mark> {
-    let all = pairs.iter().flat_map(expand);
-    let files = all.flat_map(|pair| [pair.cert, pair.key]);
-    files.map(mark).collect()
-}
-
 fn read_pair(
     pair: &Certificate,
     found: bool,
@@ -328,25 +290,14 @@ mod tests {
             cert: at("*/fullchain.pem"),
             key: at("*/privkey.pem"),
         };
-        let before = marks(std::slice::from_ref(&pair));
-        assert_eq!(before.len(), 4);
         let contents = read(std::slice::from_ref(&pair));
-        let contents = decode(&encode(&contents)).unwrap();
         assert_eq!(contents.len(), 2);
-        let other = Certificate {
-            cert: at("*/cert.pem"),
-            key: at("*/privkey.pem"),
-        };
-        let both = [pair.clone(), other];
-        assert_eq!(missing(&both, &contents), [&both[1]]);
-        assert_eq!(missing(&both, &read(&both)), [&both[1]; 0]);
         let second = contents[1].files.clone().unwrap();
         assert_eq!(
             second,
             (b"b.example".to_vec(), b"key of b.example".to_vec())
         );
         std::fs::remove_file(at("b.example").join("privkey.pem")).unwrap();
-        assert_ne!(marks(std::slice::from_ref(&pair)), before);
         let contents = read(&[pair]);
         assert!(contents[0].files.is_ok());
         let fault = contents[1].files.clone().unwrap_err().sentence;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use homing_core::Wall;
 use homing_os::store::{FileKind, Store};
 use homing_os::{clock, random};
-use homing_settings::{Certificate, Config};
+use homing_settings::Config;
 use homing_tls::skim::{Outline, Skimmer};
 use parking_lot::RwLock;
 
@@ -32,7 +32,6 @@ const LOGGED_NAMES: usize = 5;
 /// The only writer of the configured certificates. Takes changes in rounds, each ended by [`Certificates::conclude`].
 pub struct Certificates {
     set: Arc<RwLock<CertificateSet>>,
-    pairs: Vec<Certificate>,
     /// `None`: the first pair of the settings is no pattern, and so is the default itself.
     defaults: Option<Defaults>,
     spool_folders: Vec<PathBuf>,
@@ -78,7 +77,6 @@ impl Certificates {
                 .first()
                 .and_then(Pattern::new)
                 .map(|_| Defaults::read(file)),
-            pairs,
             keys: None,
             digests: ahash::RandomState::with_seed(random::seed() as usize),
             gone: BTreeSet::new(),
@@ -137,18 +135,6 @@ impl Certificates {
         }
         self.decide_contests(Contests::AT_ONCE);
         Ok(())
-    }
-
-    /// Takes all files at once, as an older keeper sends them. Only those that have changed are parsed.
-    pub fn replace_all(&mut self, contents: &[Content]) {
-        self.admission = Admission::default();
-        self.gone = self.set.read().places().cloned().collect();
-        self.round.has_changes = true;
-        for (index, content) in contents.iter().enumerate() {
-            let source = self.pairs.iter().position(|pair| content.is_of(pair));
-            self.update(source.unwrap_or(index), Stamp::default(), content);
-        }
-        self.decide_contests(Contests::AT_ONCE);
     }
 
     /// Goes on verifying the certificates of contested names, if a round had too many. Takes up to about a second.

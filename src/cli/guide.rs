@@ -10,7 +10,7 @@ use super::{Cli, MORE_COMMANDS};
 use homing_daemon::preflight::Exit;
 
 /// The commands that only Homing itself runs.
-const INTERNAL: [&str; 3] = ["keeper", "keep-sockets", "supervise-demo"];
+const INTERNAL: [&str; 2] = ["keeper", "supervise-demo"];
 const DESCRIPTION: &str = "\
 A mail proxy for IMAP, POP3, ManageSieve, submission and LMTP that keeps each user on one backend.
 

@@ -37,8 +37,6 @@ use std::sync::OnceLock;
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use homing_core::words::counted;
-use homing_daemon::preflight::Exit;
 use homing_daemon::sockets::{self, default_admin::DefaultAdmin};
 use homing_daemon::start::{RunOptions, USAGE, refuse, run};
 use homing_os::release;
@@ -139,9 +137,6 @@ enum Command {
     /// The process that keeps sockets in their places; started by `run`.
     #[command(hide = true)]
     Keeper,
-    /// Has systemd keep the sockets of a proxy that was started before its unit did; run by `ExecStop=`.
-    #[command(hide = true)]
-    KeepSockets,
     /// The process that starts the demo's proxies and cleans up after them; started by `demo`.
     #[command(hide = true)]
     SuperviseDemo,
@@ -238,7 +233,6 @@ pub fn main() -> ExitCode {
         Command::Example(args) => example::example(&args),
         Command::Clean(args) => clean(&args.config),
         Command::Keeper => homing_daemon::keeper::run(),
-        Command::KeepSockets => keep_sockets(),
         Command::SuperviseDemo => demo::supervise(),
     }
 }
@@ -246,28 +240,6 @@ pub fn main() -> ExitCode {
 fn is_switched_on(variable: &str) -> bool {
     let value = std::env::var(variable).unwrap_or_default();
     matches!(value.to_ascii_lowercase().as_str(), "1" | "yes" | "true")
-}
-
-fn keep_sockets() -> ExitCode {
-    let main = std::env::var("MAINPID").unwrap_or_default().parse();
-    let Ok(main) = main.map(nix::unistd::Pid::from_raw) else {
-        eprintln!("homing keep-sockets is run by systemd itself, not by hand");
-        return ExitCode::from(Exit::Config.code());
-    };
-    match homing_daemon::keeper::rescue(main) {
-        Ok(0) => ExitCode::SUCCESS,
-        Ok(count) => {
-            println!(
-                "systemd keeps {count} for the next start",
-                count = counted(count, "socket")
-            );
-            ExitCode::SUCCESS
-        }
-        Err(error) => {
-            eprintln!("homing: the sockets of process {main} cannot be kept: {error}");
-            ExitCode::from(Exit::Environment.code())
-        }
-    }
 }
 
 fn clean(file: &Path) -> ExitCode {

@@ -1,25 +1,22 @@
 //! Gets the certificates for mail clients from the keeper, and follows their changes on the thread `certificates`.
 //!
-//! All are loaded before an upgrade stops anything. An older keeper has no scanner: it sends all files whenever one has
-//! changed, and only at its main socket, which control reads.
+//! All are loaded before an upgrade stops anything.
 
+use std::convert::Infallible;
+use std::fmt::Display;
 use std::io::{self, ErrorKind};
-use std::os::fd::{BorrowedFd, OwnedFd};
+use std::os::fd::BorrowedFd;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, unbounded};
+use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, bounded};
 
-use crate::keeper::{
-    MAX_SENT_AT_ONCE, Scope, preview_certificates, read_certificates, scan_certificates,
-};
-use homing_certificates::certificate_files::{self, Content};
+use crate::keeper::{ScanError, Scope, scan_certificates};
 use homing_certificates::certificates::Certificates;
 use homing_certificates::scanner::{self, Feed};
 use homing_certificates::status::ScannerFault;
 use homing_os::threads::{self, Cpus};
-use homing_os::wiping_allocator::release_free_memory;
 use homing_proxy::{MailProxy, MailThreads};
 use homing_settings::mail::serves_mail;
 use homing_settings::{Certificate, Config};
@@ -35,9 +32,11 @@ pub struct CertificateLoader {
     pairs: Vec<Certificate>,
     /// `None`: there is no scanner.
     feed: Option<Feed>,
-    /// The scanner has only the rights of this process, so a late answer of the keeper replaces it.
-    is_direct: bool,
-    is_loaded: bool,
+}
+
+/// The thread `certificates`, which ends when this is dropped.
+pub(crate) struct CertificateThread {
+    _alive: Sender<Infallible>,
 }
 
 impl CertificateLoader {
@@ -48,44 +47,30 @@ impl CertificateLoader {
             certificates: Certificates::new(settings),
             pairs,
             feed: None,
-            is_direct: false,
-            is_loaded: false,
         })
     }
 
     pub(crate) fn is_loaded(&self) -> bool {
-        self.is_loaded
-    }
-
-    /// Whether the keeper sends changes unasked.
-    pub(crate) fn has_scanner(&self) -> bool {
-        self.feed.is_some() && !self.is_direct
+        self.feed.is_some()
     }
 
     /// Loads all certificates without reading the keeper's main socket. Returns whether they are those of the settings:
-    /// a keeper may be too old to answer, or may not trust the configuration file.
+    /// a keeper may not trust the configuration file.
     ///
     /// # Errors
-    /// The keeper has ended, or does not answer within `limit` milliseconds.
+    /// The keeper refuses, has ended, or does not answer within `limit` milliseconds.
     pub(crate) fn load_from(
         &mut self,
         keeper: BorrowedFd<'_>,
         scope: Scope,
         limit: u16,
-    ) -> io::Result<bool> {
-        if let Some(feed) = scan_certificates(keeper, scope, limit)? {
-            log_unknown(
-                self.pairs
-                    .iter()
-                    .filter(|pair| !feed.pairs().contains(pair)),
-            );
-            let is_current = feed.pairs() == self.pairs;
-            return self.load_feed(feed).map(|()| is_current);
-        }
-        if let Some(contents) = preview_certificates(keeper, limit)? {
-            self.take_contents(&contents);
-        }
-        Ok(self.is_loaded)
+    ) -> Result<bool, ScanError> {
+        let feed = scan_certificates(keeper, scope, limit)?;
+        let is_unknown = |pair: &&Certificate| !feed.pairs().contains(pair);
+        self.pairs.iter().filter(is_unknown).for_each(log_unknown);
+        let is_current = feed.pairs() == self.pairs;
+        self.load_feed(feed)?;
+        Ok(is_current)
     }
 
     /// Loads all certificates with the rights of this process, for lack of a keeper that does.
@@ -96,42 +81,14 @@ impl CertificateLoader {
         let (ours, theirs) = UnixStream::pair()?;
         let pairs = self.pairs.clone();
         threads::spawn("scanner", Cpus::All, move || scanner::run(&pairs, theirs))?;
-        self.is_direct = true;
         self.load_feed(Feed::open(ours)?)
     }
 
     fn load_feed(&mut self, feed: Feed) -> io::Result<()> {
-        self.is_loaded = true;
         self.certificates.receive(self.feed.insert(feed))
     }
 
-    /// Takes what an older keeper has sent in [`crate::keeper::KeeperEvent::Files`].
-    pub(crate) fn take_files(&mut self, files: OwnedFd) {
-        match read_certificates(files) {
-            Ok(Some(contents)) => self.take_contents(&contents),
-            Ok(None) => {
-                tracing::error!("the keeper process has sent no certificates: restart Homing")
-            }
-            Err(error) => log_failure(&error),
-        }
-        release_free_memory();
-    }
-
-    fn take_contents(&mut self, contents: &[Content]) {
-        log_unknown(certificate_files::missing(&self.pairs, contents).into_iter());
-        if contents.len() >= MAX_SENT_AT_ONCE {
-            tracing::error!(
-                "the keeper process is an older version, and reads at most {MAX_SENT_AT_ONCE} certificates of a \
-                 pattern: restart Homing"
-            );
-        }
-        self.certificates.replace_all(contents);
-        self.feed = None;
-        self.is_loaded = true;
-    }
-
-    /// Has `mail` serve the certificates, and starts the thread. The result takes the files that an older keeper sends,
-    /// and ends the thread when dropped.
+    /// Has `mail` serve the certificates, and starts the thread.
     ///
     /// # Errors
     /// Out of threads. The certificates are served, but not renewed.
@@ -139,18 +96,18 @@ impl CertificateLoader {
         mut self,
         mail: &MailThreads,
         proxy: Arc<MailProxy>,
-    ) -> io::Result<Sender<OwnedFd>> {
+    ) -> io::Result<CertificateThread> {
         self.certificates.conclude();
         self.certificates.publish(&proxy.tls);
         mail.serve_certificates(&self.certificates);
-        let (sender, files) = unbounded();
+        let (sender, alive) = bounded(0);
         threads::spawn("certificates", Cpus::All, move || {
-            self.follow(&files, &proxy)
+            self.follow(&alive, &proxy)
         })?;
-        Ok(sender)
+        Ok(CertificateThread { _alive: sender })
     }
 
-    fn follow(mut self, files: &Receiver<OwnedFd>, proxy: &MailProxy) {
+    fn follow(mut self, alive: &Receiver<Infallible>, proxy: &MailProxy) {
         let mut silent_pauses = 0;
         loop {
             let has_news = self.feed.as_mut().is_some_and(|feed| feed.has_news(PAUSE));
@@ -160,18 +117,10 @@ impl CertificateLoader {
                 tracing::error!("{}", ScannerFault::Hung);
                 proxy.tls.scanner_fault.store(Some(ScannerFault::Hung));
             }
-            match files.recv_timeout(if self.feed.is_some() {
-                Duration::ZERO
-            } else {
-                PAUSE
-            }) {
-                Err(RecvTimeoutError::Disconnected) => return,
-                Ok(first) if !self.has_scanner() => {
-                    self.take_files(files.try_iter().last().unwrap_or(first));
-                    proxy.tls.scanner_fault.store(None);
-                }
-                // With a scanner, files are the answer to a question of the process before this one.
-                Ok(_) | Err(RecvTimeoutError::Timeout) => {}
+            // A feed has waited for news already.
+            let pause = self.feed.as_ref().map_or(PAUSE, |_| Duration::ZERO);
+            if alive.recv_timeout(pause) == Err(RecvTimeoutError::Disconnected) {
+                return;
             }
             if let Some(feed) = self.feed.as_mut().filter(|_| has_news) {
                 let error = self
@@ -193,17 +142,15 @@ impl CertificateLoader {
     }
 }
 
-pub(crate) fn log_failure(error: &io::Error) {
+pub(crate) fn log_failure(error: &impl Display) {
     tracing::error!("certificates cannot be read from the keeper: {error}");
 }
 
-fn log_unknown<'p>(pairs: impl Iterator<Item = &'p Certificate>) {
-    for Certificate { cert, key } in pairs {
-        tracing::error!(
-            "clients do not see {} with {}: the keeper process uses the earlier configuration, \
-             because the file is writable by others than root, or the keeper is an older version: restart Homing",
-            cert.display(),
-            key.display()
-        );
-    }
+fn log_unknown(Certificate { cert, key }: &Certificate) {
+    tracing::error!(
+        "clients do not see {} with {}: the keeper process uses the earlier configuration, \
+         because the file is writable by others than root, or the keeper is an older version: restart Homing",
+        cert.display(),
+        key.display()
+    );
 }

@@ -3,8 +3,7 @@
 use std::env;
 use std::io::{self, IoSlice};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
-use std::os::unix::net::{UnixDatagram, UnixStream};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
 use nix::fcntl::{FcntlArg, FdFlag, OFlag, fcntl};
@@ -102,34 +101,10 @@ pub fn notify(state: &str) -> io::Result<bool> {
 /// The variables that say whether systemd keeps descriptors for the next start, and how it is told.
 pub const STORE: [&str; 2] = ["FDSTORE", "NOTIFY_SOCKET"];
 
-/// What [`find_out_whether_it_keeps`] has found.
-static FOUND: AtomicBool = AtomicBool::new(false);
-/// Name of the descriptor that systemd is asked with.
-const QUESTION: &str = "homing-question";
-
 /// Whether systemd keeps descriptors for the next start of the service.
 pub fn keeps() -> bool {
     let [most, path] = STORE.map(|name| env::var(name).unwrap_or_default());
-    let is_said = most.parse().is_ok_and(|most: u32| most > 0);
-    (is_said || FOUND.load(Ordering::Relaxed)) && !path.is_empty()
-}
-
-/// Asks systemd itself. For a process that has taken over: its environment is that of the first one, which may be older
-/// than its unit. [`keeps`] knows the answer from then on.
-pub fn find_out_whether_it_keeps(limit: Duration) {
-    let Ok((ours, theirs)) = UnixStream::pair() else {
-        return;
-    };
-    let question = format!("FDSTORE=1\nFDPOLL=0\nFDNAME={QUESTION}");
-    if keeps() || send(&question, theirs.as_fd()).is_err() {
-        return;
-    }
-    drop(theirs);
-    // It closes at once what it does not keep.
-    let is_heard = wait_until_heard(limit);
-    let is_open = wait(&ours, PollFlags::POLLIN, PollTimeout::ZERO) == Ok(false);
-    FOUND.store(is_heard && is_open, Ordering::Relaxed);
-    forget(QUESTION);
+    most.parse().is_ok_and(|most: u32| most > 0) && !path.is_empty()
 }
 
 /// Gives systemd a descriptor to keep. `false`: it does not keep any, or could not be told.

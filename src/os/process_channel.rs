@@ -14,9 +14,7 @@ use super::descriptors;
 use crate::clock;
 use crate::io::wait;
 use homing_wire::time::Mono;
-use homing_wire::upgrade::{
-    Fault, Features, HEAD, Head, Kind, MAX_DESCRIPTORS, check_hello, hello,
-};
+use homing_wire::upgrade::{Fault, HEAD, Head, Kind, MAX_DESCRIPTORS, check_hello, hello};
 
 /// Pause while the kernel has too many of our descriptors on their way to the other process.
 const CROWDED_PAUSE: u64 = 1_000_000;
@@ -76,8 +74,6 @@ pub struct Channel {
     deadline: Mono,
     /// Frames that came while a send waited. `None`: nothing is read then.
     inbox: Option<VecDeque<Frame>>,
-    /// What the other process has announced in its hello.
-    pub peer: Features,
 }
 
 impl Channel {
@@ -87,7 +83,6 @@ impl Channel {
             socket,
             deadline: Mono(0),
             inbox: None,
-            peer: Features::default(),
         };
         channel.allow(limit);
         channel
@@ -116,10 +111,9 @@ impl Channel {
     /// Hears who the other one is.
     ///
     /// # Errors
-    /// It is none of us, or of another version.
+    /// It is none of us, of another version, or too old.
     pub fn expect_hello(&mut self) -> Result<(), ChannelError> {
         let hello = self.expect(Kind::Hello)?;
-        self.peer = Features::of_hello(&hello.payload);
         Ok(check_hello(&hello.payload)?)
     }
 
@@ -347,18 +341,19 @@ mod tests {
         old.read_while_sending();
         let echo = std::thread::spawn(move || {
             for _ in 0..5_000 {
-                let question = new.expect(Kind::Question).unwrap();
-                new.send(Kind::Answer, &question.payload, &[]).unwrap();
+                let question = new.expect(Kind::MailboxQuestion).unwrap();
+                new.send(Kind::MailboxAnswer, &question.payload, &[])
+                    .unwrap();
             }
             new
         });
         for number in 0..5_000_u32 {
-            old.send(Kind::Question, &number.to_le_bytes(), &[])
+            old.send(Kind::MailboxQuestion, &number.to_le_bytes(), &[])
                 .unwrap();
         }
         for number in 0..5_000_u32 {
             assert_eq!(
-                **old.expect(Kind::Answer).unwrap().payload,
+                **old.expect(Kind::MailboxAnswer).unwrap().payload,
                 number.to_le_bytes()
             );
         }

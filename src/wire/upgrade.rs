@@ -26,42 +26,9 @@ pub const MAX_DESCRIPTORS: usize = 250;
 
 const MAGIC: &[u8; 16] = b"HOMING TAKEOVER\n";
 
-/// What a program understands in addition to [`VERSION`]. Each is a bit of the byte behind the version in its hello.
-#[derive(Clone, Copy, Debug)]
-pub enum Feature {
-    /// [`Kind::Permit`].
-    Permits = 0b0001,
-    /// [`Kind::UpgradeState`] before the commit.
-    Sections = 0b0010,
-    /// [`Kind::Mailboxes`], and the three kinds behind it.
-    Mailboxes = 0b0100,
-    /// [`Kind::UpgradeState`] after the commit too, and commands with their tickets. Includes [`Feature::Sections`].
-    LateSections = 0b1010,
-    /// The section of the placement rules. An older program would warn of it.
-    Rules = 0b1_0000,
-    /// [`Kind::TypedNames`].
-    TypedNames = 0b10_0000,
-}
-
-/// The features of one program. The default has none, as a hello without their byte.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Features(u8);
-
-impl Features {
-    /// The features of this program.
-    pub const ALL: Features = Features(0b11_1111);
-
-    /// The features that a hello announces.
-    pub fn of_hello(hello: &[u8]) -> Features {
-        let byte = hello.get(MAGIC.len() + size_of_val(&VERSION));
-        Features(byte.copied().unwrap_or(0))
-    }
-
-    /// Whether the program may be sent the frames of `feature`.
-    pub fn has(self, feature: Feature) -> bool {
-        self.0 & feature as u8 == feature as u8
-    }
-}
+/// The byte behind the version in a hello. Each bit stands for frames that came later than [`VERSION`], and 1.4.0 is
+/// the first release with all six. Further bits are ignored.
+const FEATURES: u8 = 0b11_1111;
 
 /// What a frame is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,36 +66,32 @@ pub enum Kind {
     EndSessions,
     /// Old, before their [`Kind::Sessions`]: [`MailHome`]s of those whose auth service has said more than a name.
     Homes,
-    /// A [`Permit`], to a process with [`Feature::Permits`]. Old: before [`Kind::End`]. New: for the sessions that are
-    /// left with the old one, again and again.
+    /// A [`Permit`]. Old: before [`Kind::End`]. New: for the sessions that are left with the old one, again and again.
     Permit,
-    /// Old, any number before [`Kind::End`]: [sections](crate::upgrade_state), to a process with [`Feature::Sections`].
-    /// With [`Feature::LateSections`] also between [`Kind::Go`] and [`Kind::Gone`].
+    /// Old: [sections](crate::upgrade_state). Any number come before [`Kind::End`], and between [`Kind::Go`] and
+    /// [`Kind::Gone`].
     UpgradeState,
     /// Old, after [`Follows::Moves`]: a [`MovedPortion`], with two descriptors for each session.
     Moved,
     /// New: it serves the last portion of this sender.
     Adopted,
-    /// Old: a number, and a [`PlaceQuestion`].
-    Question,
-    /// New: the question's number, and a [`PlaceAnswer`].
-    Answer,
+    // The numbers 20 and 21 are retired.
     /// Old: all sessions have moved that could, and systemd knows the new process.
-    Settled,
+    Settled = 22,
     /// New, after [`Follows::Moves`]: an operator has kicked the sessions with these numbers, so they get no wake-up
     /// line.
     Unwanted,
     /// Old, before their [`Kind::Sessions`]: the numbers and mailboxes of those whose mailbox does not follow from their
-    /// name. This kind and the next three go only to a process with [`Feature::Mailboxes`].
+    /// name.
     Mailboxes,
-    /// Old, in place of [`Kind::Question`]: a number, and a [`MailboxQuestion`].
+    /// Old: a number, and a [`MailboxQuestion`].
     MailboxQuestion,
     /// New: the question's number, and a [`MailboxAnswer`].
     MailboxAnswer,
     /// New: end the sessions with these numbers when nothing is under way in them.
     EndGracefully,
     /// Old, before their [`Kind::Sessions`]: the numbers and typed login names of those whose auth service has replaced
-    /// the name. Only to a process with [`Feature::TypedNames`].
+    /// the name.
     TypedNames,
 }
 
@@ -142,7 +105,7 @@ impl fmt::Display for Kind {
     }
 }
 
-const KINDS: [Kind; 29] = [
+const KINDS: [Kind; 27] = [
     Kind::Hello,
     Kind::Offer,
     Kind::Willing,
@@ -163,8 +126,6 @@ const KINDS: [Kind; 29] = [
     Kind::UpgradeState,
     Kind::Moved,
     Kind::Adopted,
-    Kind::Question,
-    Kind::Answer,
     Kind::Settled,
     Kind::Unwanted,
     Kind::Mailboxes,
@@ -197,6 +158,12 @@ pub enum Fault {
          the proxy instead"
     )]
     Version(u32),
+    /// The other process lacks frames that this program needs. The operator may read this at either process.
+    #[error(
+        "one of the two programs is older than 1.4.0, and an upgrade spans only one release: go by way of 1.4.0, or \
+         restart the proxy"
+    )]
+    TooOld,
     /// A frame's content is not what its kind says.
     #[error("the other process sent a damaged {0} frame")]
     Damaged(Kind),
@@ -221,8 +188,9 @@ impl Head {
         let [kind, descriptors, 0, 0, a, b, c, d] = bytes else {
             return Err(Fault::Foreign);
         };
+        let kind = KINDS.into_iter().find(|known| *known as u8 == kind);
         let head = Head {
-            kind: *KINDS.get(usize::from(kind)).ok_or(Fault::Foreign)?,
+            kind: kind.ok_or(Fault::Foreign)?,
             descriptors: usize::from(descriptors),
             length: u32::from_le_bytes([a, b, c, d]) as usize,
         };
@@ -233,7 +201,7 @@ impl Head {
 
 /// The payload of a hello.
 pub fn hello() -> Vec<u8> {
-    [&MAGIC[..], &VERSION.to_le_bytes(), &[Features::ALL.0]].concat()
+    [&MAGIC[..], &VERSION.to_le_bytes(), &[FEATURES]].concat()
 }
 
 /// Until when a proxy may relay.
@@ -245,11 +213,23 @@ pub struct Permit {
     pub is_lease: bool,
 }
 
-/// Whether the other side's hello is of this version.
+/// Whether the sender of a hello can hand over to this program, and take over from it.
+///
+/// # Errors
+/// [`Fault::TooOld`], and those of [`check_version`].
+pub fn check_hello(payload: &[u8]) -> Result<(), Fault> {
+    check_version(payload)?;
+    match payload.get(MAGIC.len() + size_of_val(&VERSION)) {
+        Some(features) if features & FEATURES == FEATURES => Ok(()),
+        _ => Err(Fault::TooOld),
+    }
+}
+
+/// Whether a hello is of this version. That is enough to read the connections that its sender has left with systemd.
 ///
 /// # Errors
 /// [`Fault::Foreign`], [`Fault::Version`].
-pub fn check_hello(payload: &[u8]) -> Result<(), Fault> {
+pub fn check_version(payload: &[u8]) -> Result<(), Fault> {
     let version = payload.strip_prefix(MAGIC).ok_or(Fault::Foreign)?;
     match version
         .first_chunk()
@@ -404,7 +384,7 @@ pub struct PlaceQuestion {
 pub struct MailboxQuestion {
     /// The question about the user's backend, with the tag that the auth service has named.
     pub place: PlaceQuestion,
-    /// The full name. Empty: an older process has asked.
+    /// The full name.
     pub mailbox: Vec<u8>,
     /// The auth service has named the backend. [`PlaceAnswer::Granted`] then says that the user is not suspended.
     pub is_fixed: bool,
@@ -518,7 +498,8 @@ mod tests {
         assert_eq!(too(0, MAX_PAYLOAD + 1).encode(), None);
         let [a, b, c, d] = (MAX_PAYLOAD as u32 + 1).to_le_bytes();
         for bad in [
-            [KINDS.len() as u8, 0, 0, 0, 0, 0, 0, 0],
+            [20, 0, 0, 0, 0, 0, 0, 0],
+            [29, 0, 0, 0, 0, 0, 0, 0],
             [5, 0, 1, 0, 0, 0, 0, 0],
             [5, 251, 0, 0, 0, 0, 0, 0],
             [5, 0, 0, 0, a, b, c, d],
@@ -538,6 +519,24 @@ mod tests {
         assert!(Fault::Version(9).to_string().contains("format 9"));
         assert_eq!(check_hello(b"GET / HTTP/1.0"), Err(Fault::Foreign));
         assert_eq!(check_hello(&hello()[..18]), Err(Fault::Foreign));
+    }
+
+    #[test]
+    fn the_numbers_of_the_kinds_stay() {
+        let numbers = KINDS.map(|kind| kind as u8);
+        assert!(numbers.into_iter().eq((0..20).chain(22..29)));
+    }
+
+    #[test]
+    fn a_hello_needs_the_features_of_1_4_0() {
+        let with = |features: &[u8]| [b"HOMING TAKEOVER\n\x01\0\0\0", features].concat();
+        assert_eq!(hello(), with(&[0x3f]));
+        assert_eq!(check_hello(&with(&[0xff])), Ok(()));
+        let lacking = (0..6).map(|bit| with(&[!(1 << bit)]));
+        for old in lacking.chain([with(&[])]) {
+            assert_eq!(check_hello(&old), Err(Fault::TooOld), "{old:?}");
+            assert_eq!(check_version(&old), Ok(()));
+        }
     }
 
     #[test]

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::audit::AdminClient;
 use crate::identity::{BackendId, BackendService};
-use crate::upgrade::{Feature, Features, encode};
+use crate::upgrade::encode;
 use crate::wiping::{Secret, append};
 
 /// A part of the process whose state an upgrade transfers.
@@ -22,7 +22,7 @@ use crate::wiping::{Secret, append};
 /// A part that consists of others names all its fields in [`Transfer::save`], in a pattern without `..`. So a new field
 /// does not compile until it is saved, or listed with the reason why the new process does without it.
 pub trait Transfer {
-    /// What the part begins with in the new process. The default stands for a start, and for an older program.
+    /// What the part begins with in the new process. The default stands for a start, and for a missing section.
     type Restored: Default;
 
     /// When the part is saved.
@@ -55,29 +55,20 @@ impl Stage {
 pub struct SectionWriter<'a> {
     /// The moment of the upgrade.
     pub stage: Stage,
-    /// What the new process understands.
-    pub peer: Features,
     payload: Secret,
     send: &'a mut dyn FnMut(Secret),
 }
 
 impl SectionWriter<'_> {
-    /// Saves `part`, and gives each payload to `send`. A `peer` that reads no sections at this stage gets none.
-    pub fn run(part: &impl Transfer, stage: Stage, peer: Features, mut send: impl FnMut(Secret)) {
-        let needed = match stage {
-            Stage::Serving | Stage::Paused => Feature::Sections,
-            Stage::Committed => Feature::LateSections,
+    /// Saves `part`, and gives each payload to `send`.
+    pub fn run(part: &impl Transfer, stage: Stage, mut send: impl FnMut(Secret)) {
+        let mut writer = SectionWriter {
+            stage,
+            payload: Secret::default(),
+            send: &mut send,
         };
-        if peer.has(needed) {
-            let mut writer = SectionWriter {
-                stage,
-                peer,
-                payload: Secret::default(),
-                send: &mut send,
-            };
-            writer.save(part);
-            writer.end_frame();
-        }
+        writer.save(part);
+        writer.end_frame();
     }
 
     /// Saves a part, if this is one of its stages.
@@ -162,11 +153,9 @@ names! {
     Vec<StoredBan>: "bans",
     Vec<StoredLocator>: "locators",
     Vec<crate::ring::RecordLine>: "records",
-    PenaltyShard<'_>: "penalties",
     PenaltyShardWithPasswords<'_>: "penalties",
     Vec<Attack>: "attacks",
     Leave: "leave",
-    Vec<GracefulCommand>: "graceful commands",
     Vec<WaitingCommand>: "waiting commands",
     Vec<FlushPace>: "paced flushes",
     RingKnowledge: "ring",
@@ -253,7 +242,7 @@ pub enum StoredLocatorState {
     Changing,
 }
 
-/// The wrong passwords and the known users of a part of all addresses. Each shard is a section.
+/// The wrong passwords and the known users of a part of all addresses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PenaltyShard<'a> {
     /// The key of all hashes, and of the choice of a shard.
@@ -269,10 +258,10 @@ pub struct PenaltyShard<'a> {
     pub known: Generations<Bytes<'a>>,
 }
 
-/// A [`PenaltyShard`] with appended fields. A version that does not know them reads the shard alone, and writes no more.
+/// A [`PenaltyShard`] with the hashes of its wrong passwords. Each is a section.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PenaltyShardWithPasswords<'a> {
-    /// What all versions send.
+    /// The addresses and the known users.
     #[serde(borrow)]
     pub shard: PenaltyShard<'a>,
     /// Hashes of wrong passwords that have come once, in the form of [`PenaltyShard::known`].
@@ -281,16 +270,6 @@ pub struct PenaltyShardWithPasswords<'a> {
     /// Hashes of wrong passwords that have come more than once, in the same form.
     #[serde(borrow)]
     pub repeated: Generations<Bytes<'a>>,
-}
-
-impl<'a> From<PenaltyShard<'a>> for PenaltyShardWithPasswords<'a> {
-    fn from(shard: PenaltyShard<'a>) -> Self {
-        PenaltyShardWithPasswords {
-            shard,
-            refused: Generations::default(),
-            repeated: Generations::default(),
-        }
-    }
 }
 
 /// Two generations of a table. The older one is forgotten as a whole, which bounds age and size.
@@ -353,16 +332,7 @@ pub struct Leave {
     pub until: Option<u64>,
 }
 
-/// A [`WaitingCommand`] in the form for processes that do not take operators' connections over.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GracefulCommand {
-    /// What the command does.
-    pub action: GracefulAction,
-    /// When it is carried out in any case, in monotonic nanoseconds.
-    pub until: u64,
-}
-
-/// What a [`WaitingCommand`] or a [`GracefulCommand`] does.
+/// What a [`WaitingCommand`] does.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum GracefulAction {
     /// The user of this hash moves to this backend.
@@ -559,7 +529,7 @@ pub struct StoredMechanism {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::upgrade::{HEAD, Head, Kind};
+    use crate::upgrade::{Head, Kind};
 
     const GOLDEN: &[u8] = include_bytes!("../../tests/golden/takeover/carry-over.frame");
     const GOLDEN_LATE: &[u8] = include_bytes!("../../tests/golden/takeover/late-carry-over.frame");
@@ -602,7 +572,7 @@ mod tests {
             password: Some(5),
             until: Some(Duration::from_secs(6)),
         };
-        assert_golden(&PenaltyShard {
+        let shard = PenaltyShard {
             key: [1, 2],
             shard: 3,
             shards: 32,
@@ -618,33 +588,18 @@ mod tests {
                 added: 1,
                 next: Duration::from_hours(24),
             },
-        });
-    }
-
-    #[test]
-    fn wrong_passwords_stand_behind_a_shard_that_all_versions_read() {
-        let golden = || sections(&GOLDEN[HEAD..]);
-        let shard: PenaltyShard<'_> = golden().find_map(|section| section.read()).unwrap();
+        };
         let hashes = |young| Generations {
             young: Bytes(young),
             old: Bytes(&[]),
             added: 1,
             next: Duration::from_secs(9),
         };
-        let whole = PenaltyShardWithPasswords {
-            shard: shard.clone(),
+        assert_golden(&PenaltyShardWithPasswords {
+            shard,
             refused: hashes(b"refused."),
             repeated: hashes(b"repeated"),
-        };
-        let mut payload = Secret::default();
-        write(&whole, &mut payload);
-        assert!(payload.ends_with(b"\x08refused.\0\x01\x09\0\x08repeated\0\x01\x09\0"));
-        let section = sections(&payload).next().unwrap();
-        assert_eq!(section.read(), Some(whole));
-        assert_eq!(section.read(), Some(shard));
-        let has_passwords =
-            |old: RawSection<'_>| old.read::<PenaltyShardWithPasswords<'_>>().is_some();
-        assert!(!golden().any(has_passwords));
+        });
     }
 
     #[test]
@@ -655,12 +610,14 @@ mod tests {
             GracefulAction::Kick(8, "ann".into()),
             GracefulAction::Flush(vec![[10, 0, 0, 1].into()], 100),
         ];
-        let until = 9000;
-        assert_golden(
-            &actions
-                .map(|action| GracefulCommand { action, until })
-                .to_vec(),
-        );
+        let graceful = |action| WaitingCommand {
+            ticket: 7,
+            action,
+            until: Some(9000),
+            wait_left: Duration::ZERO,
+            pace: None,
+        };
+        assert_golden(&actions.map(graceful).to_vec());
         assert_golden(&vec![TicketSecret {
             period: 500_000,
             secret: b"secret",

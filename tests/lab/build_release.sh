@@ -1,7 +1,7 @@
 #!/bin/sh
-# Builds a release of tests/golden/released from git:
+# Builds a release from git:
 #
-#   tests/lab/build_release.sh NAME
+#   tests/lab/build_release.sh NAME COMMIT
 #
 #   RELEASED    a directory with the release's programs, built already: only the source is unpacked
 #
@@ -10,8 +10,8 @@
 set -eu
 
 cd "$(dirname "$0")/../.."
-name=${1:?usage: tests/lab/build_release.sh NAME}
-commit=$(cat "tests/golden/released/$name/commit")
+name=$1
+commit=${2:?usage: tests/lab/build_release.sh NAME COMMIT}
 place=$PWD/target/released/$name
 
 echo "tests/lab/build_release.sh: release $name is commit $commit" >&2

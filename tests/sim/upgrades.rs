@@ -35,7 +35,7 @@ const STEP: u64 = 50 * MS;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transferred {
     Whole,
-    /// As an older release does it.
+    /// As for a process that stands in for one that has died.
     Nothing,
     /// A bug: it does not say which leases it has granted.
     WithoutGrants,
@@ -334,7 +334,7 @@ fn an_upgrade_forgets_no_lease_that_it_has_granted() {
     assert!(held_for(Transferred::WithoutGrants) < 30);
 }
 
-/// A seed of `fencing.rs`, with an upgrade every few seconds. A quarter of those is from an older release.
+/// A seed of `fencing.rs`, with an upgrade every few seconds. A quarter of those transfers nothing.
 fn run_with_upgrades(seed: u64, is_printed: bool) -> Outcome {
     let mut rng = Rng::new(!seed);
     finish(seed, World::fenced(seed, None, is_printed), |world| {
@@ -364,8 +364,8 @@ fn the_first_sync_after_an_upgrade_is_not_dropped_as_old() {
     assert_eq!(run_with_upgrades(332, false).violation, None);
 }
 
-/// A proxy loses its power, starts again, and is upgraded from an older release at once. Then a user of the first
-/// process is moved.
+/// A proxy loses its power, starts again, and is upgraded at once without a transfer of what it knows. Then a user of
+/// the first process is moved.
 #[test]
 fn an_upgrade_that_transfers_nothing_waits_for_the_bytes_of_a_crashed_process() {
     let mut world = ring(1, true, 3, 3);

@@ -9,7 +9,6 @@ use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use crossbeam::channel::{Sender, bounded};
-use socket2::SockRef;
 
 use super::client::AdminConnection;
 use super::{AdminIo, SessionWatch};
@@ -34,8 +33,6 @@ pub struct TransferredOperator {
 pub struct TransferRequest {
     /// The commands that the next process goes on with.
     transferred: BTreeSet<Ticket>,
-    /// The next process takes the connections, and answers those commands.
-    is_attended: bool,
     reply_to: Sender<Vec<TransferredOperator>>,
 }
 
@@ -53,24 +50,9 @@ impl RestingAdmin {
     /// Ends the thread, and returns its connections. The ring thread must have ended, so that no answer is lost.
     /// `transferred`: the commands that the next process goes on with.
     pub fn transfer(self, transferred: BTreeSet<Ticket>) -> Vec<TransferredOperator> {
-        self.end(transferred, true)
-    }
-
-    /// As [`RestingAdmin::transfer`], for a next process that takes no connections. They get their last replies, and
-    /// are closed.
-    pub fn dismiss(self, transferred: BTreeSet<Ticket>) {
-        for operator in self.end(transferred, false) {
-            // One line fits into the buffer of a client that has read its earlier replies.
-            let flags = nix::libc::MSG_DONTWAIT | nix::libc::MSG_NOSIGNAL;
-            let _ = SockRef::from(&operator.fd).send_with_flags(&operator.state.unsent, flags);
-        }
-    }
-
-    fn end(self, transferred: BTreeSet<Ticket>, is_attended: bool) -> Vec<TransferredOperator> {
         let (reply_to, reply) = bounded(1);
         let request = TransferRequest {
             transferred,
-            is_attended,
             reply_to,
         };
         // It fails if the thread was never started. Then there is no connection.
@@ -117,7 +99,7 @@ impl AdminIo {
                 continue;
             };
             // Connections of HTTP end with this process.
-            if request.is_attended && self.conns.contains_key(&id) {
+            if self.conns.contains_key(&id) {
                 awaited.insert(id, ticket);
             } else {
                 let goes_on = Answer::Failed(CommandError::GoesOn.into());

@@ -36,7 +36,6 @@ use homing_settings::bound_listener::{BoundListener, Service};
 use homing_user_table::notes::Notes;
 use homing_wire::audit::AuditEntry;
 use homing_wire::ring::{RulesLine, SavedVotes};
-use homing_wire::upgrade::Feature;
 use homing_wire::upgrade_state::StoredEvent;
 use homing_wire::upgrade_state::{
     RawSection, RingKnowledge, SectionWriter, Stage, Transfer, WaitingCommand,
@@ -89,13 +88,13 @@ pub struct RingThread {
 /// What the ring thread of the old process knew.
 #[derive(Default)]
 pub struct RestoredRing {
-    /// Comes after the commit, and not from older programs.
+    /// Sent after the commit.
     knowledge: Option<RingKnowledge>,
-    /// Sent after the commit, and not by older programs.
+    /// Sent after the commit.
     events: Vec<StoredEvent>,
     /// A named proxy's votes, which are final only after the commit.
     pub votes: Option<SavedVotes>,
-    /// The placement rules of all proxies. Sent before the commit, and not by older programs.
+    /// The placement rules of all proxies. Sent before the commit.
     pub rules: Vec<RulesLine>,
 }
 
@@ -104,7 +103,7 @@ impl Transfer for RingThread {
     const STAGES: &'static [Stage] = &[Stage::Paused, Stage::Committed];
 
     fn save(&self, writer: &mut SectionWriter<'_>) {
-        if writer.stage == Stage::Paused && writer.peer.has(Feature::Rules) {
+        if writer.stage == Stage::Paused {
             writer.write(&*self.rules.borrow());
         }
         if writer.stage == Stage::Committed {

@@ -17,17 +17,13 @@ use crate::snapshot::Snapshot;
 use crate::{Mono, UserHash, Wall, bans};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{MemberId, RecordLine};
-use homing_wire::upgrade::Feature;
 use homing_wire::upgrade_state::{
-    self, FlushPace, GracefulAction, RawSection, RingKnowledge, SectionWriter, StoredBan,
-    StoredLocator, Transfer, WaitingCommand,
+    FlushPace, GracefulAction, RawSection, RingKnowledge, SectionWriter, StoredBan, StoredLocator,
+    Transfer, WaitingCommand,
 };
 
 /// A resumed move may wait at least this long, so that a lost question can be repeated.
 const SHORTEST_WAIT: Duration = Duration::from_secs(5);
-
-/// Commands of an older process have no tickets. Theirs are above those of operators, and below those of host names.
-const FIRST_UNATTENDED_TICKET: u64 = 1 << 62;
 
 /// A copy of [`Ring::waiting_commands`], as a part of an upgrade.
 #[derive(Default)]
@@ -37,30 +33,12 @@ impl Transfer for CommandsToTransfer {
     type Restored = Vec<WaitingCommand>;
 
     fn save(&self, writer: &mut SectionWriter<'_>) {
-        // To an older program a graceful command whose time is over is an ordinary one.
-        let older_form = |command: &WaitingCommand| upgrade_state::GracefulCommand {
-            action: command.action.clone(),
-            until: command.until.unwrap_or(0),
-        };
-        match writer.peer.has(Feature::LateSections) {
-            true => writer.write(&self.0),
-            false => writer.write(&Vec::from_iter(self.0.iter().map(older_form))),
-        }
+        writer.write(&self.0);
         let paces = Vec::from_iter(self.0.iter().filter_map(|command| command.pace));
-        // An older program would log the section that it skips.
-        if !paces.is_empty() {
-            writer.write(&paces);
-        }
+        writer.write(&paces);
     }
 
     fn restore(restored: &mut Vec<WaitingCommand>, section: RawSection<'_>) -> bool {
-        let unattended = |(ticket, command): (_, upgrade_state::GracefulCommand)| WaitingCommand {
-            ticket,
-            action: command.action,
-            until: Some(command.until),
-            wait_left: Duration::ZERO,
-            pace: None,
-        };
         section.read_with(|commands| *restored = commands)
             || section.read_with(|paces: Vec<FlushPace>| {
                 for command in restored.iter_mut() {
@@ -69,12 +47,6 @@ impl Transfer for CommandsToTransfer {
                         .copied()
                         .find(|pace| pace.ticket == command.ticket);
                 }
-            })
-            || section.read_with(|older: Vec<_>| {
-                *restored = (FIRST_UNATTENDED_TICKET..)
-                    .zip(older)
-                    .map(unattended)
-                    .collect();
             })
     }
 }
@@ -105,21 +77,14 @@ impl Transfer for RecordsToTransfer<'_> {
         let records = &self.snapshot.records;
         let bans = bans::list(records, self.now).into_iter();
         writer.write(&Vec::from_iter(bans.map(|(_, ban)| ban)));
-        let locators = stored_locators(self.snapshot);
-        // An older program would log the section that it skips.
-        if !locators.is_empty() {
-            writer.write(&locators);
-        }
+        writer.write(&stored_locators(self.snapshot));
         let kinds = [
             RecordKind::Suspension,
             RecordKind::Failover,
             RecordKind::Promotion,
         ];
         let unsaved = kinds.map(|kind| records.unsaved_lines(kind));
-        let unsaved = Vec::from_iter(unsaved.into_iter().flatten());
-        if !unsaved.is_empty() {
-            writer.write(&unsaved);
-        }
+        writer.write(&Vec::from_iter(unsaved.into_iter().flatten()));
     }
 
     fn restore(restored: &mut RestoredRecords, section: RawSection<'_>) -> bool {

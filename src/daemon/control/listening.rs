@@ -123,7 +123,6 @@ impl Shared {
                 }
             }
             KeeperEvent::Problem { text, .. } => tracing::warn!("{text}"),
-            KeeperEvent::Files(fd) => self.new_certificates(fd),
             KeeperEvent::FirstRoundDone => {}
         }
     }

@@ -55,7 +55,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use nix::errno::Errno;
 
-use super::certificates::CertificateLoader;
+use super::certificates::{CertificateLoader, CertificateThread};
 use super::dovecot_master::StatusReporter;
 use super::keeper::{Keeper, KeeperEvent};
 use super::signals::{ControlSource, Notice};
@@ -240,7 +240,7 @@ struct Shared {
     user_map: Arc<UserMapLoader>,
     /// Never borrowed across an await.
     keeper: RefCell<Option<Keeper>>,
-    certificates: RefCell<Option<certificates::CertificateThread>>,
+    certificates: RefCell<Option<CertificateThread>>,
     kept: Vec<Listener>,
     default_admin: Option<DefaultAdmin>,
     stop: Cell<bool>,
@@ -348,12 +348,12 @@ fn serve(shared: Shared, tasks: Tasks, origin: Origin, reload: Reload) -> Result
         shared.http.advance(Phase::Serving);
     }
     shared.look_for_predecessor();
-    let mut made = match origin.change {
+    let made = match origin.change {
         Some(change) => change.commit(shared.keeper.borrow().as_ref(), origin.made, &mut relays),
         None => origin.made,
     };
     if let Some(loader) = origin.certificates {
-        shared.serve_certificates(loader, &mut made);
+        shared.serve_certificates(loader);
     }
     shared.begin_listening(made, origin.handed, &relays);
     if let Some(fd) = origin.default_admin_fd {
@@ -501,7 +501,6 @@ async fn look_after(
     }
     let keeper = Rc::clone(&shared);
     begin(async move { keeper.watch_keeper().await });
-    begin(Rc::clone(&shared).watch_certificates());
     begin(expiry::warn_daily(Rc::clone(&shared)));
     let secrets = std::mem::take(&mut inputs.reload.secrets);
     let apply = Rc::clone(&inputs.reload.apply);

@@ -21,7 +21,7 @@ use homing_dovecot::cores::Cores;
 use homing_os::clock;
 use homing_os::pause::Paused;
 use homing_settings::mail::serves_only_mail;
-use homing_wire::upgrade::{Feature, Listeners, Offer};
+use homing_wire::upgrade::{Listeners, Offer};
 use homing_wire::words::counted;
 
 /// Users that are being moved are waited for, for longer than a move takes by default: the next process
@@ -72,11 +72,6 @@ pub(super) enum UpgradeError {
     NoFallback,
     #[error("cannot copy the socket of the keeper process: {0}")]
     KeeperSocket(std::io::Error),
-    #[error(
-        "the older program would not wait for the other proxies: correct the settings of the whole ring first, as \
-         `homing status` says"
-    )]
-    OlderWouldServe,
     #[error(transparent)]
     Rules(#[from] homing_cluster::messages::ring::RulesError),
     #[error(transparent)]
@@ -146,16 +141,8 @@ impl Shared {
         let _ = systemd::notify("STATUS=upgrade: starting the new process");
         self.check_files(reload, source).await?;
         let mut next = self.start(how, source).await?;
-        if self.own.presence.is_waiting() && !next.features().has(Feature::Rules) {
-            return Err(UpgradeError::OlderWouldServe);
-        }
-        match next.features().has(Feature::Sections) {
-            // Waiting commands begin no further move or kick.
-            true => self.ring.feed(Input::Upgrading(true)),
-            false => tracing::info!(
-                "upgrade: the new program is older, and forgets bans, penalties and `homing proxy drain`"
-            ),
-        }
+        // Waiting commands begin no further move or kick.
+        self.ring.feed(Input::Upgrading(true));
         self.wait_for_moves(source).await?;
         // More may follow.
         self.ring.feed(Input::Hurry);

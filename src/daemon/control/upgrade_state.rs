@@ -12,7 +12,7 @@ use crate::upgrade::upgrade_state::Parts;
 use homing_admin::admin_io::transfer::RestingAdmin;
 use homing_core::ring::Ticket;
 use homing_os::clock;
-use homing_wire::upgrade::{Feature, Follows};
+use homing_wire::upgrade::Follows;
 
 /// How long inherited operators wait for a synced ring. It takes milliseconds, or 1.5 s for each proxy that is silent.
 const SYNC_LIMIT: Duration = Duration::from_secs(5);
@@ -99,16 +99,12 @@ impl Shared {
         }
     }
 
-    /// The old process: leaves the ring, and ends the admin thread. An older program takes no operators over, so those
-    /// whose commands go on there are told that.
+    /// The old process: leaves the ring, and ends the admin thread, whose connections go to `next`.
     pub(super) fn leave_ring_to(&self, next: &NewProcess, admin: RestingAdmin) {
         self.ring.leave_for_upgrade();
         let parts = self.parts();
         let commands = parts.commands.0.iter();
         let tickets = BTreeSet::from_iter(commands.map(|command| Ticket(command.ticket)));
-        if !next.features().has(Feature::LateSections) {
-            return admin.dismiss(tickets);
-        }
         if let Err(error) = next.send_late(&parts, &admin.transfer(tickets)) {
             tracing::warn!("upgrade: operators must connect again: {error}");
         }

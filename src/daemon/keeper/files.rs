@@ -2,28 +2,20 @@
 //! ones is said at the start, and later by the configuration file if root alone can change that. So nobody who has
 //! become that user can ask for others.
 
-use std::fs::File;
-use std::io::{self, Read as _, Seek as _, Write as _};
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::thread::JoinHandle;
 
-use nix::errno::Errno;
-use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::unistd::geteuid;
 use socket2::Type;
 
-use super::messages::{FILES, Readable, send};
-use super::{is_packet_socket, is_unix_socket};
-use homing_certificates::certificate_files::{self, Content, Mark};
+use super::is_unix_socket;
+use super::messages::Readable;
 use homing_certificates::scanner;
-use homing_mail::Secret;
 use homing_os::threads::{self, Cpus};
 use homing_settings as settings;
 
-/// Most certificates of a pattern that a message with all files holds, as older versions send and expect it.
-pub const MAX_SENT_AT_ONCE: usize = 10_000;
 /// Most scanners at a time. An upgrade needs two, and that of a process that has left ends within seconds.
 const MAX_SCANNERS: usize = 16;
 
@@ -39,8 +31,6 @@ pub enum Scope {
 /// The certificates and keys that the keeper reads for the main process.
 pub(super) struct Files {
     readable: Readable,
-    /// The files as the main process knows them.
-    last_sent: Vec<Mark>,
     scanners: Vec<JoinHandle<()>>,
 }
 
@@ -48,7 +38,6 @@ impl Files {
     pub fn new(readable: Readable) -> Files {
         Files {
             readable,
-            last_sent: Vec::new(),
             scanners: Vec::new(),
         }
     }
@@ -80,54 +69,6 @@ impl Files {
         self.scanners
             .extend(threads::spawn("scanner", Cpus::All, scan));
     }
-
-    /// Sends what is in them; with `only_news` nothing if none has changed.
-    pub fn tell(&mut self, main: BorrowedFd<'_>, only_news: bool) {
-        let marks = certificate_files::marks(&self.readable.certificate);
-        if only_news && marks == self.last_sent {
-            return;
-        }
-        // The main process asks again for files that cannot be sent now.
-        if send_contents(&self.readable.certificate, main).is_ok() {
-            self.last_sent = marks;
-        }
-    }
-
-    /// Sends what a process that takes over would get, and changes nothing. Without trusted settings it sends nothing.
-    pub fn preview(&self, socket: BorrowedFd<'_>) {
-        let named = self.trusted_settings().and_then(settings::certificates);
-        if let Some(pairs) = named.filter(|_| is_packet_socket(socket)) {
-            // The process that has asked goes on without an answer.
-            let _ = send_contents(&pairs, socket);
-        }
-    }
-}
-
-fn send_contents(pairs: &[settings::Certificate], to: BorrowedFd<'_>) -> io::Result<()> {
-    let contents = Vec::from_iter(
-        pairs
-            .iter()
-            .flat_map(|pair| certificate_files::read(pair).take(MAX_SENT_AT_ONCE)),
-    );
-    // Larger than a packet, and in nobody's file system.
-    let file = memfd_create("certificates", MFdFlags::MFD_CLOEXEC)?;
-    let mut file = File::from(file);
-    file.write_all(&certificate_files::encode(&contents))?;
-    file.rewind()?;
-    send(to, FILES.as_bytes(), &[file.as_fd()]).map_err(Errno::into)
-}
-
-/// The main process's side: what the keeper has sent in this descriptor. `None`: it holds something else.
-///
-/// # Errors
-/// The descriptor cannot be read.
-pub fn read_certificates(fd: OwnedFd) -> io::Result<Option<Vec<Content>>> {
-    let mut file = File::from(fd);
-    let size = file.metadata()?.len();
-    // Made large enough at once: a buffer that grows leaves pieces of keys behind.
-    let mut bytes = Secret::new(Vec::with_capacity(size as usize + 64));
-    file.read_to_end(&mut bytes)?;
-    Ok(certificate_files::decode(&bytes))
 }
 
 /// Whether root alone can change a file, or put another one in its place.

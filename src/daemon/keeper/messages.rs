@@ -4,12 +4,11 @@
 //! them, and their descriptors; then the files of certificates and the configuration file as TOML. From it: `made
 //! INDEX` with a descriptor, `problem INDEX CLASS TEXT`, `done`.
 //!
-//! Later `files` or `new files` asks for what is in the files, and the answer is `files` with a descriptor. `settings`
-//! has the keeper look which files the settings name by then. A keeper that does not know a word is silent, and none
-//! says anything unasked: either process may be older than the other.
+//! Later `settings` has the keeper look which files the settings name by then. A keeper that does not know a word is
+//! silent: either process may be older than the other.
 //!
-//! `scan` or `scan next`, with a stream socket, starts a [`homing_certificates::scanner`] there. Only older main
-//! processes still ask such a keeper for `files`. A keeper that does not know `scan` closes the socket.
+//! `scan` or `scan next`, with a stream socket, starts a [`homing_certificates::scanner`] there. A keeper that does not
+//! know `scan` closes the socket.
 //!
 //! `change`, LF and the listeners as TOML, with a socket, asks for another list. The answer comes at that socket:
 //! `done`, with a `problem` before it if the keeper refuses. `commit` there puts the list in force, and is answered as
@@ -135,17 +134,8 @@ pub fn encode_problem(index: usize, error: &BindError) -> String {
     format!("problem {index} {} {}", error.class.word(), error.sentence)
 }
 
-/// Asks for what is in the files of certificates; and the answer.
-pub(super) const FILES: &str = "files";
-
-/// Asks for what is in the files of certificates, if it has changed since the last answer.
-pub(super) const NEW_FILES: &str = "new files";
-
 /// Has the keeper look which files the settings name now.
 pub(super) const SETTINGS: &str = "settings";
-
-/// Asks what is in the files that the settings name now. The answer goes to the socket that comes with the question.
-pub(super) const PREVIEW: &str = "preview";
 
 /// Asks for a scanner of the readable files, at the socket that comes with the question.
 pub(super) const SCAN: &str = "scan";
@@ -178,7 +168,6 @@ pub fn decode_event(text: &str, fd: Option<OwnedFd>) -> Result<KeeperEvent, Keep
     };
     match verb {
         "done" => Ok(KeeperEvent::FirstRoundDone),
-        FILES => Ok(KeeperEvent::Files(fd.ok_or_else(unknown)?)),
         "made" => Ok(KeeperEvent::Made {
             index: index()?,
             fd: fd.ok_or_else(unknown)?,

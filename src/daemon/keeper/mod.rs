@@ -22,7 +22,6 @@
 //! | `watch` | notices what is made or removed near a listener |
 //! | `files` | certificates and keys that the main process may ask for |
 //! | `store` | sockets that systemd keeps for the next start |
-//! | `rescue` | the keeper of a proxy whose unit had systemd keep no sockets |
 //! | `confine` | gives up the rights that the keeper does not need |
 
 mod change;
@@ -32,7 +31,6 @@ mod files;
 pub mod messages;
 mod process;
 mod request;
-mod rescue;
 mod slot;
 mod store;
 mod watch;
@@ -53,11 +51,10 @@ use super::systemd;
 use homing_os::io::wait;
 use homing_settings::{Listener, MAX_LISTENERS};
 
-pub use files::{MAX_SENT_AT_ONCE, Scope, read_certificates};
+pub use files::Scope;
 pub use messages::Readable;
 pub use process::run;
-pub use request::{ChangeError, PreparedChange, preview_certificates, scan_certificates};
-pub use rescue::rescue;
+pub use request::{ChangeError, PreparedChange, ScanError, scan_certificates};
 pub use store::is_stored;
 
 /// Most listeners: as many as settings can have.
@@ -67,9 +64,6 @@ pub const LISTENER_LIMIT: usize = MAX_LISTENERS;
 /// process holds its directory, but a machine that starts everything at once takes many to start the keeper. One
 /// that has ended is seen at once.
 const FIRST_ROUND_MS: u16 = 60_000;
-
-/// How long the keeper may take to read files.
-const FILES_MS: u16 = 5_000;
 
 /// How long the keeper may take to leave once it is told to. It needs some milliseconds; on a machine
 /// with ten times more work than CPUs it was seen to take over two seconds, and what it leaves behind
@@ -96,8 +90,6 @@ pub enum KeeperEvent {
         /// What, why and the fix, to be logged.
         text: String,
     },
-    /// What is in the files of certificates, for [`homing_certificates::certificate_files::decode`]: see [`Keeper::ask_for_files`].
-    Files(OwnedFd),
     /// Every listener was tried once and has been reported.
     FirstRoundDone,
 }
@@ -210,41 +202,12 @@ impl Keeper {
         round(self.as_fd(), FIRST_ROUND_MS)
     }
 
-    /// Asks for what is in the files of certificates; [`KeeperEvent::Files`] is the answer. `only_news`: none comes if
-    /// nothing has changed since the last one. A keeper of an older version never answers.
-    pub fn ask_for_files(&self, only_news: bool) {
-        let word = match only_news {
-            true => messages::NEW_FILES,
-            false => messages::FILES,
-        };
-        // One that takes nothing now is asked again later, and one that is gone is noticed elsewhere.
-        let _ = messages::send(self.as_fd(), word.as_bytes(), &[]);
-    }
-
     /// Has a keeper that was taken over look which files the configuration names now.
     pub fn follow_settings(&self) {
         if self.child.is_none() {
             // One that takes nothing now is gone.
             let _ = messages::send(self.as_fd(), messages::SETTINGS.as_bytes(), &[]);
         }
-    }
-
-    /// Asks for what is in the files of certificates, and waits for the answer; for start-up only. What else the keeper
-    /// says goes to `others`. `None`: it does not answer within five seconds.
-    pub fn files(&self, others: &mut Vec<KeeperEvent>) -> Option<OwnedFd> {
-        self.ask_for_files(false);
-        for _ in 0..LISTENER_LIMIT {
-            match self.recv().ok()? {
-                Some(KeeperEvent::Files(fd)) => return Some(fd),
-                Some(event) => others.push(event),
-                None => {
-                    if wait(self, PollFlags::POLLIN, FILES_MS) == Ok(false) {
-                        return None;
-                    }
-                }
-            }
-        }
-        None
     }
 
     /// Has everything unlinked that the keeper made and waits for that, at most ten seconds.

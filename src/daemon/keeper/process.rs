@@ -12,8 +12,7 @@ use nix::sys::socket::{Shutdown, shutdown};
 use super::change::PendingChange;
 use super::files::Files;
 use super::messages::{
-    CHANGE, FILES, NEW_FILES, PREVIEW, Readable, SCAN, SCAN_NEXT, SETTINGS, decode_listeners,
-    decode_readable, receive,
+    CHANGE, Readable, SCAN, SCAN_NEXT, SETTINGS, decode_listeners, decode_readable, receive,
 };
 use super::slot::{self, Slot};
 use super::store::{self, Stored};
@@ -96,24 +95,20 @@ fn serve(main: BorrowedFd<'_>, slots: &mut Vec<Slot>, watch: &mut Option<Watch>,
             Err(_) => return,
         }
         match wait(main, change.as_ref(), watch.as_ref()) {
-            Woken::Request(text, Some(socket)) if text == PREVIEW => files.preview(socket.as_fd()),
             Woken::Request(text, Some(socket)) if text == SCAN => {
                 files.scan(Scope::Current, socket)
             }
             Woken::Request(text, Some(socket)) if text == SCAN_NEXT => {
                 files.scan(Scope::Next, socket)
             }
-            Woken::Request(text, fd) => match (text.as_str(), text.strip_prefix(CHANGE).zip(fd)) {
-                (FILES, _) => files.tell(main, false),
-                (NEW_FILES, _) => files.tell(main, true),
-                (SETTINGS, _) => files.look_up(),
-                (_, Some((list, socket))) => {
+            Woken::Request(text, _) if text == SETTINGS => files.look_up(),
+            Woken::Request(text, fd) => {
+                if let Some((list, socket)) = text.strip_prefix(CHANGE).zip(fd) {
                     // First, since it may have the same ports.
                     drop(change.take());
                     change = PendingChange::prepare(list, socket, slots, &files);
                 }
-                _ => {}
-            },
+            }
             Woken::Change => change.take().into_iter().for_each(|it| it.conclude(slots)),
             Woken::Look => {}
             Woken::MainIsGone => return,

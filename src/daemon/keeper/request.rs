@@ -7,12 +7,9 @@ use std::os::unix::net::UnixStream;
 
 use nix::poll::PollFlags;
 
-use super::messages::{CHANGE, COMMIT, PREVIEW, SCAN, SCAN_NEXT, encode_listeners, receive, send};
-use super::{
-    Keeper, KeeperError, KeeperEvent, Scope, next_event, read_certificates, round, socket_pair,
-};
+use super::messages::{CHANGE, COMMIT, SCAN, SCAN_NEXT, encode_listeners, receive, send};
+use super::{Keeper, KeeperError, KeeperEvent, Scope, round, socket_pair};
 use crate::sockets::BindError;
-use homing_certificates::certificate_files::Content;
 use homing_certificates::scanner::Feed;
 use homing_os::io::wait;
 use homing_settings::Listener;
@@ -24,47 +21,37 @@ const COMMIT_MS: u16 = 5_000;
 /// More messages than a socket's buffer holds.
 const DISCARD_LIMIT: usize = 10_000;
 
-/// Has the keeper report all certificates, and then their changes. Nothing that is in use changes.
-///
-/// `None`: the keeper does not know the question.
+/// Why the keeper reports no certificates.
+#[derive(Debug, thiserror::Error)]
+pub enum ScanError {
+    /// The keeper has closed the socket: it does not know the question, or cannot start another scanner.
+    #[error("it starts no scanner")]
+    Refused,
+    /// The keeper has ended, or does not answer in time.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+/// Has the keeper report all certificates, and then their changes. Nothing that is in use changes. Blocks until the
+/// keeper answers, for `limit` milliseconds at most.
 ///
 /// # Errors
-/// The keeper has ended, or is silent for `limit` milliseconds.
+/// [`ScanError`].
 pub fn scan_certificates(
     keeper: BorrowedFd<'_>,
     scope: Scope,
     limit: u16,
-) -> io::Result<Option<Feed>> {
+) -> Result<Feed, ScanError> {
     let question = match scope {
         Scope::Current => SCAN,
         Scope::Next => SCAN_NEXT,
     };
     let (ours, theirs) = UnixStream::pair()?;
-    send(keeper, question.as_bytes(), &[theirs.as_fd()])?;
+    send(keeper, question.as_bytes(), &[theirs.as_fd()]).map_err(io::Error::from)?;
     // A keeper that has no answer closes the last copy, which ends the wait.
     drop(theirs);
     await_answer(ours.as_fd(), limit)?;
-    Ok(Feed::open(ours).ok())
-}
-
-/// What is in the files of certificates that the configuration names now. Nothing that is in use changes. Blocks.
-///
-/// `None`: the keeper does not know the question, or does not trust the configuration file.
-///
-/// # Errors
-/// As [`scan_certificates`].
-pub fn preview_certificates(
-    keeper: BorrowedFd<'_>,
-    limit: u16,
-) -> io::Result<Option<Vec<Content>>> {
-    let (ours, theirs) = socket_pair()?;
-    send(keeper, PREVIEW.as_bytes(), &[theirs.as_fd()])?;
-    drop(theirs);
-    await_answer(ours.as_fd(), limit)?;
-    match next_event(ours.as_fd()) {
-        Ok(Some(KeeperEvent::Files(fd))) => read_certificates(fd),
-        _ => Ok(None),
-    }
+    Feed::open(ours).map_err(|_| ScanError::Refused)
 }
 
 fn await_answer(socket: BorrowedFd<'_>, limit: u16) -> io::Result<()> {

@@ -24,7 +24,7 @@ pub fn is_stored(name: &str) -> bool {
     name.starts_with(PREFIX)
 }
 
-pub(super) fn name_of(file: FileId) -> String {
+fn name_of(file: FileId) -> String {
     format!("{PREFIX}{}-{}", file.device, file.inode)
 }
 

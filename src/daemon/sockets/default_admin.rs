@@ -1,8 +1,8 @@
 //! The admin socket of a mail proxy whose configuration has no admin listener (docs/reference/commands.md, the default
 //! admin socket).
 //!
-//! It is not among the keeper's listeners. An older keeper cannot change its list, and a failure of one ends the
-//! start. This one may be missing, and Homing serves all the same.
+//! It is not among the keeper's listeners. A failure of one of those ends the start. This one may be missing, and
+//! Homing serves all the same.
 //!
 //! A link beside the socket leads to the configuration file of the process that made it. With two Homings on a machine it
 //! keeps commands from going to the wrong one.

@@ -12,7 +12,7 @@ use nix::unistd::{AccessFlags, faccessat};
 
 use super::ring;
 use crate::certificates::CertificateLoader;
-use crate::keeper::Scope;
+use crate::keeper::{ScanError, Scope};
 use crate::preflight::{self, Exit, Refused};
 use crate::sockets::bind_obstacle;
 use crate::upgrade::give::is_fallback;
@@ -115,11 +115,11 @@ pub fn expiring_certificates(settings: &Config) -> Vec<CertificateInUse> {
     set.expiring(now, Wall(now.0 + 14 * 24 * 3600))
 }
 
-/// Loads the certificates through the keeper, since this process may not read them. A keeper that is too old for the
-/// question, or that has the files of an earlier configuration, refuses nothing.
+/// Loads the certificates through the keeper, since this process may not read them. A keeper that has the files
+/// of an earlier configuration refuses nothing.
 ///
 /// # Errors
-/// The first fault that ends a start.
+/// The first fault that ends a start, or a keeper that is too old for the question.
 pub(super) fn load_certificates(
     settings: &Config,
     keeper: BorrowedFd<'_>,
@@ -143,14 +143,18 @@ pub(super) fn load_certificates(
         tracing::warn!(
             "the keeper process has ended, so certificates that only root may read need a restart"
         );
-        loader.load_directly().map(|()| true)
+        loader.load_directly().map(|()| true).map_err(ScanError::Io)
     } else {
         loader.load_from(keeper, scope, KEEPER_ANSWER_MS)
     };
-    let is_current = loaded.map_err(|error| {
-        Refused::environment(format!(
+    let is_current = loaded.map_err(|error| match error {
+        ScanError::Refused if scope == Scope::Next => Refused::environment(
+            "the keeper process, which no upgrade replaces, is too old or too busy to read the certificates for this \
+             program: restart the proxy once",
+        ),
+        error => Refused::environment(format!(
             "ssl_server_cert_file: the keeper process cannot read the files: {error}"
-        ))
+        )),
     })?;
     if let Some(left_out) = loader.certificates.left_out() {
         return Err(Refused::environment(format!(

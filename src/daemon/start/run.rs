@@ -26,9 +26,11 @@ use crate::upgrade::take::OldProcess;
 use crate::{dovecot_log, systemd};
 use homing_dovecot::sessions;
 use homing_os::privileges;
+use homing_os::process_channel::ChannelError;
 use homing_proxy::session_limit::ProcessLimits;
 use homing_settings::network::SystemNetwork;
 use homing_settings::{self as settings, Config, HandedSocket, Loaded, Problem, Sockets};
+use homing_wire::upgrade::Fault;
 
 /// Why `homing run` ends early.
 enum Failure {
@@ -50,6 +52,8 @@ pub fn run(args: &RunOptions) -> ExitCode {
     let adopted = systemd::adopted();
     let old = match args.is_upgrade.then(OldProcess::at_stdin).transpose() {
         Ok(old) => old,
+        // The old process logs the reason.
+        Err(ChannelError::Fault(Fault::TooOld)) => return ExitCode::from(Exit::Environment.code()),
         Err(error) => {
             eprintln!("homing: {OPTION} is for a running proxy to start another one: {error}");
             return ExitCode::from(super::USAGE);

@@ -24,8 +24,7 @@ use homing_os::clock;
 use homing_os::process_channel::{Channel, ChannelError};
 use homing_wire::health::MarkLine;
 use homing_wire::upgrade::{
-    End, Feature, Features, Follows, Kind, Listeners, MAX_PAYLOAD, Offer, Permit, SESSION_FORMAT,
-    encode,
+    End, Follows, Kind, Listeners, MAX_PAYLOAD, Offer, Permit, SESSION_FORMAT, encode,
 };
 use homing_wire::upgrade_state::{SectionWriter, Stage, write};
 use homing_wire::wiping::Secret;
@@ -248,11 +247,6 @@ impl NewProcess {
         TransferError::HungUp
     }
 
-    /// What the new program has announced in its hello.
-    pub fn features(&self) -> Features {
-        self.channel.lock().peer
-    }
-
     /// Sends what `parts` save while logins go on, before [`NewProcess::show_all`].
     pub(crate) fn send_ahead(&mut self, parts: &Parts<'_>) -> Result<(), TransferError> {
         let sent = self.send_stage(parts, Stage::Serving, STILL_LIMIT);
@@ -293,7 +287,7 @@ impl NewProcess {
         let mut channel = self.channel.lock();
         channel.allow(limit);
         let mut sent = Ok(());
-        SectionWriter::run(parts, stage, channel.peer, |payload| {
+        SectionWriter::run(parts, stage, |payload| {
             if sent.is_ok() {
                 sent = send_sections(&mut channel, &payload);
             }
@@ -309,7 +303,7 @@ impl NewProcess {
     pub fn show_all(&mut self, shown: &TransferredState<'_>) -> Result<End, TransferError> {
         // Before the cores stop, so that logins do not wait for it.
         let mut payloads = Vec::new();
-        SectionWriter::run(&shown.parts, Stage::Paused, self.features(), |payload| {
+        SectionWriter::run(&shown.parts, Stage::Paused, |payload| {
             payloads.push(payload)
         });
         let thaw = || shown.cores.into_iter().for_each(Cores::thaw);
@@ -351,12 +345,9 @@ impl NewProcess {
         for payload in payloads {
             send_sections(&mut channel, payload)?;
         }
-        if channel.peer.has(Feature::Permits) {
-            let own = &shown.parts.user_table.permit;
-            let (until, is_lease) = (own.until(), own.is_lease());
-            let permit = Permit { until, is_lease };
-            channel.send(Kind::Permit, &encode(&permit), &[])?;
-        }
+        let own = &shown.parts.user_table.permit;
+        let (until, is_lease) = (own.until(), own.is_lease());
+        channel.send(Kind::Permit, &encode(&Permit { until, is_lease }), &[])?;
         channel.send(Kind::End, &encode(&all), &[])?;
         channel.allow(STILL_LIMIT + time_for_users(users));
         // Nothing can be done when systemd does not listen.

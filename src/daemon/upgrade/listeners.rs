@@ -102,8 +102,8 @@ fn in_order_of(
 ) -> Result<Vec<Listener>, Refused> {
     let refusal = |listener: &Listener| {
         Refused::config(format!(
-            "the configured listeners are not those of the running proxy: restart it. Its version cannot change {} in \
-             an upgrade, or its keeper process does not respond",
+            "the configured listeners are not those of the running proxy: restart it. Its keeper process does not \
+             respond, or is too old to change {} in an upgrade",
             place_text(&listener.place)
         ))
     };

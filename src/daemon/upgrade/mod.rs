@@ -23,6 +23,5 @@ pub mod restart;
 pub mod take;
 pub(crate) mod upgrade_state;
 
-/// The number of the default admin socket among the listeners that others have made. It is in no offer. A release that
-/// lacks this socket finds no listener of that number, and closes the descriptor.
+/// The number of the default admin socket among the listeners that others have made. It is in no offer.
 pub(crate) const DEFAULT_ADMIN: u32 = u32::MAX;

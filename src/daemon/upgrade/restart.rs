@@ -16,7 +16,7 @@ use crate::systemd;
 use homing_dovecot::cores::{Cores, Message};
 use homing_dovecot::upgrade::TransferredRelay;
 use homing_os::process_channel::{Channel, ChannelError};
-use homing_wire::upgrade::Kind;
+use homing_wire::upgrade::{Kind, check_version};
 use homing_wire::words::counted;
 
 /// Names with systemd begin so; a number follows.
@@ -29,10 +29,6 @@ const ROOM: usize = 4 << 20;
 /// Leaves the connections of all cores with systemd. `false`: it keeps nothing, or a core does not stop, and they are
 /// still to be closed. With `true` nobody may touch them any more.
 pub fn leave(cores: &Cores) -> bool {
-    // The environment of a process that has taken over is that of the first one.
-    if std::env::args_os().any(|argument| argument == super::give::OPTION) {
-        systemd::find_out_whether_it_keeps(LIMIT);
-    }
     if !systemd::keeps() || cores.freeze(LIMIT).is_some() {
         return false;
     }
@@ -91,7 +87,8 @@ pub fn find(left: Vec<(String, OwnedFd)>) -> Vec<TransferredRelay> {
 }
 
 fn read(mut channel: Channel, all: &mut Vec<TransferredRelay>) -> Result<(), ChannelError> {
-    channel.expect_hello()?;
+    // A restart is the way from a release that is too old for an upgrade.
+    check_version(&channel.expect(Kind::Hello)?.payload)?;
     loop {
         let frame = channel.receive()?;
         match (frame.kind, all.last_mut()) {

@@ -50,7 +50,7 @@ impl OldProcess {
     /// The process at the other end of the standard input, which is taken away.
     ///
     /// # Errors
-    /// There is none, or none that this one can take over from.
+    /// There is none, or none that this one can take over from. One that is too old is told so.
     pub fn at_stdin() -> Result<OldProcess, ChannelError> {
         let take = || -> io::Result<OwnedFd> {
             let socket = io::stdin().as_fd().try_clone_to_owned()?;
@@ -58,17 +58,21 @@ impl OldProcess {
             dup2_stdin(OpenOptions::new().read(true).open("/dev/null")?)?;
             Ok(socket)
         };
-        let mut channel = Channel::new(take().map_err(ChannelError::Io)?, COMMIT_TIMEOUT);
-        channel.expect_hello()?;
-        channel.send_hello()?;
-        Ok(OldProcess {
-            channel,
+        let mut old = OldProcess {
+            channel: Channel::new(take().map_err(ChannelError::Io)?, COMMIT_TIMEOUT),
             permit: None,
             restored: RestoredParts::default(),
-        })
+        };
+        let greeted = old.channel.expect_hello();
+        if let Err(ChannelError::Fault(fault @ Fault::TooOld)) = &greeted {
+            old.refuse(&fault.to_string());
+        }
+        greeted?;
+        old.channel.send_hello()?;
+        Ok(old)
     }
 
-    /// What must be known before anything stops. The keeper's socket comes along, except from older programs.
+    /// What must be known before anything stops. The keeper's socket comes along, if there is a keeper.
     ///
     /// # Errors
     /// [`ChannelError`].

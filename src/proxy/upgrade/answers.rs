@@ -58,12 +58,9 @@ impl OpenQuestion {
             tag: &place.tag,
             is_fixed: *is_fixed,
         };
-        let passed = match mailbox.is_empty() {
-            true => Ok(wanted.tag),
-            false => self
-                .gate
-                .pass(wanted, || link.question_waker(), placement, now),
-        };
+        let passed = self
+            .gate
+            .pass(wanted, || link.question_waker(), placement, now);
         let live = self.live.as_deref();
         let tag = match passed {
             Ok(tag) => tag,

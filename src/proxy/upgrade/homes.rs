@@ -34,7 +34,7 @@ pub(super) struct BackendSource {
     pub is_relayed: bool,
 }
 
-/// Reads the homes of [`frames`]. A session of a listener's own backend has two rows there: older processes go by the last.
+/// Reads the homes of [`frames`]. A session of a listener's own backend has two rows there, and the last has its tag.
 pub(super) fn learn(homes: &mut BTreeMap<u64, BackendSource>, rows: Vec<MailHome>) {
     for MailHome { number, tag } in rows {
         let is_relayed = homes.contains_key(&number);
@@ -78,7 +78,7 @@ mod tests {
         let rows = frames(&registry.sessions.all()).0;
         let mut homes = BTreeMap::new();
         // Frames end anywhere.
-        for row in rows.clone() {
+        for row in rows {
             learn(&mut homes, vec![row]);
         }
         let home = |tag: Option<&[u8]>, is_relayed| BackendSource {
@@ -91,7 +91,5 @@ mod tests {
             (relayed, home(None, true)),
         ];
         assert_eq!(homes, BTreeMap::from(expected));
-        let older: BTreeMap<_, _> = rows.into_iter().map(|it| (it.number, it.tag)).collect();
-        assert_eq!(older[&relayed], None, "the last row counts");
     }
 }

@@ -14,8 +14,8 @@ use homing_os::clock;
 use homing_os::process_channel::{Channel, ChannelError, Frame};
 use homing_os::sandbox::{self, Files};
 use homing_wire::upgrade::{
-    self, Fault, Feature, Kind, MailSession, MailboxAnswer, MailboxQuestion, MovedPortion,
-    PlaceAnswer, decode, encode,
+    self, Fault, Kind, MailSession, MailboxAnswer, MailboxQuestion, MovedPortion, PlaceAnswer,
+    decode, encode,
 };
 
 use super::answers::OpenQuestion;
@@ -142,7 +142,7 @@ impl PredecessorSessions {
                 ThreadCommand::Session(SessionCommand::KickAtPredecessor {
                     number,
                     is_graceful: true,
-                }) if self.channel.peer.has(Feature::Mailboxes) => {
+                }) => {
                     self.log_cause(number, clock::mono());
                     self.tell(Kind::EndGracefully, &vec![number])?;
                 }
@@ -170,7 +170,7 @@ impl PredecessorSessions {
         let own = self.placement.permit();
         let until = own.until();
         let is_lease = own.is_lease();
-        let renews = self.channel.peer.has(Feature::Permits) && now >= self.next_renewal;
+        let renews = now >= self.next_renewal;
         let has_lapsed = renews && self.sent_until <= clock::boot();
         if (now >= self.next_round || has_lapsed) && !self.link.succession.is_committed() {
             ends.extend(self.displaced(now));
@@ -254,15 +254,6 @@ impl PredecessorSessions {
                 let named: Vec<(u64, Vec<u8>)> = decode(frame.kind, &frame.payload)?;
                 self.typed_names.extend(named);
             }
-            Kind::Question => {
-                let (serial, place) = decode(frame.kind, &frame.payload)?;
-                let question = MailboxQuestion {
-                    place,
-                    mailbox: Vec::new(),
-                    is_fixed: false,
-                };
-                self.take_question(serial, question);
-            }
             Kind::MailboxQuestion => {
                 let (serial, question) = decode(frame.kind, &frame.payload)?;
                 self.take_question(serial, question);
@@ -303,16 +294,12 @@ impl PredecessorSessions {
         Ok(())
     }
 
-    fn take_question(&mut self, serial: u64, mut question: MailboxQuestion) {
+    fn take_question(&mut self, serial: u64, question: MailboxQuestion) {
         let session = question
             .place
             .session
             .and_then(|number| self.sessions.get(&number));
         let live = session.map(|session| session.entered.share());
-        if let Some(live) = live.as_ref().filter(|_| question.mailbox.is_empty()) {
-            let naming = self.link.registry.sessions.naming();
-            question.mailbox = live.mailbox(&naming.rules).into_owned();
-        }
         let open = OpenQuestion::new(serial, question, live, clock::mono());
         self.questions.push(open);
     }
@@ -343,25 +330,7 @@ impl PredecessorSessions {
     }
 
     fn tell_answer(&mut self, serial: u64, answer: MailboxAnswer) -> Result<(), ChannelError> {
-        if self.channel.peer.has(Feature::Mailboxes) {
-            return self.tell(Kind::MailboxAnswer, &(serial, answer));
-        }
-        let answer = answer.map_or(PlaceAnswer::Refused, |(_, place)| place);
-        self.tell(Kind::Answer, &(serial, answer))
-    }
-
-    /// The mailbox of a session, if it may not follow from its name. An older process does not say it. Then the hash
-    /// shows which form of the name it is, or that it is another name.
-    fn mailbox(&mut self, session: &MailSession) -> Option<Vec<u8>> {
-        if self.channel.peer.has(Feature::Mailboxes) || session.follows_rules {
-            return self.mailboxes.remove(&session.number);
-        }
-        let naming = self.link.registry.sessions.naming();
-        let rules = &naming.rules;
-        let user = &session.user;
-        let mut forms = [rules.mailbox(user), rules.without_master(user)].into_iter();
-        let fitting = forms.find(|form| naming.hash_of_mailbox(form).0 == session.hash);
-        Some(fitting.unwrap_or_default())
+        self.tell(Kind::MailboxAnswer, &(serial, answer))
     }
 
     /// The old process logs the end of the session, but only this one knows the cause.
@@ -383,7 +352,7 @@ impl PredecessorSessions {
 
     fn enter(&mut self, session: MailSession) {
         let hash = UserHash(session.hash);
-        let mailbox = self.mailbox(&session);
+        let mailbox = self.mailboxes.remove(&session.number);
         let typed_name = self.typed_names.remove(&session.number);
         let usual = BackendSource {
             tag: Some(Vec::new()),

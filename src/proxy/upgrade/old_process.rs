@@ -11,7 +11,7 @@ use homing_os::process_channel::{Channel, ChannelError, Frame};
 use homing_user_table::UserTable;
 use homing_user_table::permit::Lapse;
 use homing_wire::upgrade::{
-    self, Feature, Kind, MailboxAnswer, MailboxQuestion, MovedPortion, PlaceAnswer, decode, encode,
+    self, Kind, MailboxAnswer, MailboxQuestion, MovedPortion, decode, encode,
 };
 
 use super::homes::frames;
@@ -81,10 +81,6 @@ impl SessionTransfer {
     /// # Errors
     /// It is gone.
     pub fn begin(&mut self, channel: &mut Channel) -> Result<(), ChannelError> {
-        let permit = &self.user_table.permit;
-        if !channel.peer.has(Feature::Permits) && !permit.is_lease() {
-            permit.set(u64::MAX, Lapse::Pause);
-        }
         channel.read_while_sending();
         let open = std::mem::take(&mut self.questions).into_values();
         self.waiting
@@ -124,7 +120,7 @@ impl SessionTransfer {
     /// Waits a moment, and does what is due.
     ///
     /// # Errors
-    /// The new process is gone, hangs, or knows nothing of sessions: nobody can have them ended any more.
+    /// The new process is gone or hangs: nobody can have the sessions ended any more.
     pub fn turn(&mut self, channel: &mut Channel) -> Result<(), ChannelError> {
         let succession = Arc::clone(&self.link.succession);
         if !channel.has_more(Duration::ZERO)? {
@@ -204,24 +200,16 @@ impl SessionTransfer {
                     self.link.send_to(thread, ThreadCommand::Departed);
                 }
             }
-            Kind::Answer => {
-                let (number, answer): (u64, PlaceAnswer) = decode(frame.kind, &frame.payload)?;
-                self.pass_answer(number, |it| Ok((it.place.tag, answer)));
-            }
             Kind::MailboxAnswer => {
                 let (number, answer): (u64, MailboxAnswer) = decode(frame.kind, &frame.payload)?;
-                self.pass_answer(number, |_| answer);
+                if let Some((asker, ..)) = self.questions.remove(&number) {
+                    let answered = ThreadCommand::Answered(asker, answer);
+                    self.link.send_to(asker.thread, answered);
+                }
             }
             kind => return Err(ChannelError::OutOfTurn(kind)),
         }
         Ok(())
-    }
-
-    fn pass_answer(&mut self, number: u64, answer: impl FnOnce(MailboxQuestion) -> MailboxAnswer) {
-        if let Some((asker, question, _)) = self.questions.remove(&number) {
-            let answered = ThreadCommand::Answered(asker, answer(question));
-            self.link.send_to(asker.thread, answered);
-        }
     }
 
     /// All that a move must end here. The new process waits for each of them until it is reported as ended.
@@ -249,18 +237,17 @@ impl SessionTransfer {
             let named = new.iter();
             let named = named.filter_map(|it| Some((it.position.number, it.kept_mailbox()?)));
             let mailboxes = Vec::from_iter(named);
-            if channel.peer.has(Feature::Mailboxes) && !mailboxes.is_empty() {
+            if !mailboxes.is_empty() {
                 channel.send(Kind::Mailboxes, &encode(&mailboxes), &[])?;
             }
             let renamed = new
                 .iter()
                 .filter_map(|live| Some((live.position.number, live.typed_name()?)));
             let typed_names = Vec::from_iter(renamed);
-            if channel.peer.has(Feature::TypedNames) && !typed_names.is_empty() {
+            if !typed_names.is_empty() {
                 channel.send(Kind::TypedNames, &encode(&typed_names), &[])?;
             }
             let (homes, new) = frames(&new);
-            // An older process does not know this frame, nor the setting without which there is none.
             if !homes.is_empty() {
                 channel.send(Kind::Homes, &encode(&homes), &[])?;
             }
@@ -314,15 +301,7 @@ impl SessionTransfer {
             .of(Some(UserHash(question.place.hash)));
         entered.extend(live);
         self.announce(channel, &entered)?;
-        if channel.peer.has(Feature::Mailboxes) {
-            return channel.send(Kind::MailboxQuestion, &encode(&(number, question)), &[]);
-        }
-        // An older process has no suspensions.
-        if question.is_fixed {
-            self.pass_answer(number, |it| Ok((it.place.tag, PlaceAnswer::Granted)));
-            return Ok(());
-        }
-        channel.send(Kind::Question, &encode(&(number, question.place)), &[])
+        channel.send(Kind::MailboxQuestion, &encode(&(number, question)), &[])
     }
 
     /// Tells which sessions have begun, and which have ended.

@@ -64,7 +64,6 @@ fn from_keeper(packet: &[u8], with_fd: bool) {
                 other => panic!("{error:?} became {other:?}"),
             }
         }
-        Ok(KeeperEvent::Files(_)) => assert!(with_fd),
         Ok(KeeperEvent::FirstRoundDone) => assert!(text.starts_with(DONE)),
         Err(error) => assert!(!error.to_string().is_empty()),
     }

@@ -18,7 +18,6 @@ use homing_user_table::outcomes::Outcomes;
 use homing_user_table::proven::TableEntry;
 use homing_wire::identity::BackendId;
 use homing_wire::outcomes::{Fault, UserOutcome, sample_hash};
-use homing_wire::upgrade::Features;
 use homing_wire::upgrade_state::{self, SectionWriter, Transfer, sections};
 
 /// When every staged fault begins, seconds since 1970.
@@ -327,14 +326,9 @@ impl Stage {
 /// The outcomes of the process that takes over from `old`.
 fn upgraded(old: &Outcomes) -> Outcomes {
     let mut restored = Default::default();
-    SectionWriter::run(
-        old,
-        upgrade_state::Stage::Serving,
-        Features::ALL,
-        |payload| {
-            assert!(sections(&payload).all(|section| Outcomes::restore(&mut restored, section)));
-        },
-    );
+    SectionWriter::run(old, upgrade_state::Stage::Serving, |payload| {
+        assert!(sections(&payload).all(|section| Outcomes::restore(&mut restored, section)));
+    });
     let new = Outcomes::default();
     new.resume(restored);
     new

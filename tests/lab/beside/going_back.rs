@@ -9,14 +9,11 @@ use crate::e2e::dovecot::HOMING;
 use crate::line::Line;
 use crate::released;
 use crate::rig::{Homing, Site, wait_until};
+use crate::rolling::upgrade_to;
 use crate::successor::put;
 
-/// More than 200 records, so that the last ones are only in the journal, which 1.0.0 does not read.
+/// More than 200 records, so that the last ones are only in the journal.
 const BANS: usize = 205;
-
-pub fn first_release() -> String {
-    std::env::var("HOMING_1_0_0").expect("HOMING_1_0_0, as tests/lab/released.sh sets it")
-}
 
 /// A site with a host name and a user map, at which today's program is installed.
 fn site() -> Site {
@@ -69,23 +66,15 @@ fn assert_state_is_kept(site: &Site) {
 }
 
 #[test]
-fn an_upgrade_goes_back_once_the_new_settings_are_removed() {
-    let site = site().set("login_greeting", "\"Hello\"");
-    let (program, command) = (site.path("homing"), run_installed(&site));
+fn an_upgrade_goes_back_with_the_state() {
+    let site = site();
+    let command = run_installed(&site);
     let mut line = Line::start_with(site, command);
     fill_state(&line.site);
-
-    put(&first_release(), &program);
-    let reason = line.upgrade_in_vain();
-    assert!(reason.contains("login_greeting"), "{reason}");
-    line.site.remove("login_greeting");
-    line.site.write();
-    line.upgrade();
-    assert_state_is_kept(&line.site);
-
-    put(HOMING, &program);
-    line.upgrade();
-    assert_state_is_kept(&line.site);
+    for program in [&released(), HOMING] {
+        upgrade_to(program, &mut line);
+        assert_state_is_kept(&line.site);
+    }
     line.stop();
 }
 
@@ -96,7 +85,7 @@ fn each_program_starts_with_the_state_files_of_the_other() {
     let command = run_installed(&site);
     let mut homing = Homing::start(site, command);
     fill_state(&homing.site);
-    for program in [&first_release(), HOMING, &released(), HOMING] {
+    for program in [&released(), HOMING] {
         homing.signal(Signal::SIGTERM);
         wait_until("the end", || !homing.is_running());
         put(program, &homing.site.path("homing"));

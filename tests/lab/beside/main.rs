@@ -4,12 +4,12 @@
 //! Not part of `cargo test --workspace`: `make test-released`. Needs root and what `tests/setup.sh` installs.
 
 mod going_back;
+mod keeper;
 mod member;
 mod ring;
-mod ring_secret;
 mod rolling;
 mod successor;
-mod uptime;
+mod too_old_process;
 
 use homing_kit::standalone::line;
 use homing_kit::{e2e, standalone as rig};
@@ -20,4 +20,9 @@ fn released() -> String {
         .expect("HOMING_RELEASED, as tests/lab/released.sh sets it");
     assert_ne!(place, e2e::dovecot::HOMING, "that is today's program");
     place
+}
+
+/// A program that is older than the released one, and so too old for today's.
+fn too_old() -> String {
+    std::env::var("HOMING_TOO_OLD").expect("HOMING_TOO_OLD, as tests/lab/released.sh sets it")
 }

@@ -1,11 +1,9 @@
 //! A fenced tier goes from the release to today's program and back, one proxy at a time (docs/operate/upgrades.md).
 
 use std::fs;
-use std::process::Command;
 
 use homing_kit::imap_backend::Backend;
 use homing_kit::standalone::client::Client;
-use homing_kit::standalone::homing::run;
 use homing_kit::tier::{HEALTH_PORT, Tier};
 
 use crate::e2e::dovecot::HOMING;
@@ -18,7 +16,16 @@ use crate::successor::put;
 const PROXIES: usize = 3;
 
 /// Starts `program` at each proxy. Several proxies are fenced.
-fn start(program: &str, proxies: usize) -> Tier<Backend, Line> {
+pub fn start(program: &str, proxies: usize) -> Tier<Backend, Line> {
+    start_with_settings(program, proxies, &[])
+}
+
+/// As [`start`], with further settings by name and value.
+pub fn start_with_settings(
+    program: &str,
+    proxies: usize,
+    settings: &[(&str, String)],
+) -> Tier<Backend, Line> {
     Tier::builder()
         .proxies(proxies)
         .imap_backends(2)
@@ -26,15 +33,34 @@ fn start(program: &str, proxies: usize) -> Tier<Backend, Line> {
         .set("director_fencing", &(proxies > 1).to_string())
         .set("auth_default_domain", "\"example.org\"")
         .set_path("state_path", "state")
-        .start_with(|site, _| {
+        .start_with(|mut site, _| {
+            for (name, value) in settings {
+                site = site.set(name, value);
+            }
             put(program, &site.path("homing"));
             let command = run_installed(&site);
             Line::begin(site, command)
         })
 }
 
+/// Installs `program`, and has it take over.
+pub fn upgrade_to(program: &str, line: &mut Line) {
+    put(program, &line.site.path("homing"));
+    line.upgrade();
+    let running = fs::read(format!("/proc/{}/exe", line.main())).unwrap();
+    assert!(running == fs::read(program).unwrap(), "{program} runs");
+}
+
+#[track_caller]
+pub fn assert_alive(sessions: &mut [Client]) {
+    for session in sessions {
+        let response = session.ask("b NOOP");
+        assert!(response.contains("b OK"), "{response}");
+    }
+}
+
 /// One session without TLS, and one with it.
-fn log_in_twice(tier: &Tier<Backend, Line>, proxy: usize) -> [Client; 2] {
+pub fn log_in_twice(tier: &Tier<Backend, Line>, proxy: usize) -> [Client; 2] {
     let (mut secure, _) = Client::connect(tier.imap(proxy)).0.start_tls("localhost");
     let response = secure.ask("a LOGIN bob secret");
     assert!(response.contains("a OK"), "{response}");
@@ -62,17 +88,11 @@ fn a_tier_upgrades_and_goes_back_with_its_sessions_and_state() {
             let line = &mut tier.proxies[proxy];
             bans += 1;
             output_of(&line.site, &format!("ban 192.0.2.{bans} --for 1h"));
-            put(program, &line.site.path("homing"));
-            line.upgrade();
-            let running = fs::read(format!("/proc/{}/exe", line.main())).unwrap();
-            assert!(running == fs::read(program).unwrap(), "{program} runs");
+            upgrade_to(program, line);
             tier.wait_for_ring();
 
             sessions.extend(log_in_twice(&tier, proxy));
-            for session in &mut sessions {
-                let response = session.ask("b NOOP");
-                assert!(response.contains("b OK"), "{response}");
-            }
+            assert_alive(&mut sessions);
             let (_, response) = tier.try_login(proxy, "ann");
             assert!(
                 response.contains(&format!("Logged in at {moved_to}")),
@@ -84,27 +104,4 @@ fn a_tier_upgrades_and_goes_back_with_its_sessions_and_state() {
             assert_eq!(output_of(site, "ban").matches("192.0.2.").count(), bans);
         }
     }
-}
-
-#[test]
-fn a_renamed_user_stays_suspended_after_the_steps_for_going_back() {
-    let mut tier = start(HOMING, 1);
-    let line = &mut tier.proxies[0];
-    output_of(&line.site, "user suspend dora");
-    line.site.change("auth_default_domain", "\"example.net\"");
-    line.site.write();
-    output_of(&line.site, "reload");
-
-    let mut check = Command::new(HOMING);
-    check.arg("check").arg(line.site.config());
-    let (_, warnings, _) = run(check);
-    let renamed = "dora@example.net is suspended under its former name dora@example.org";
-    assert!(warnings.contains(renamed), "{warnings}");
-    output_of(&line.site, "user suspend dora@example.net");
-    put(&released(), &line.site.path("homing"));
-    line.upgrade();
-
-    wait_until("a login", || tier.try_login(0, "ann").1.contains("a OK"));
-    let (_, response) = tier.try_login(0, "dora");
-    assert!(response.contains("a NO [UNAVAILABLE]"), "{response}");
 }

@@ -144,30 +144,3 @@ fn it_starts_with_the_state_of_the_released() {
     assert_eq!(down, ["10.2.0.4"]);
     homing.stop();
 }
-
-/// A release before 1.0.0 knows no home records, and would send migrated users to their old mailboxes.
-#[test]
-fn only_a_release_without_home_records_rejects_a_map_that_requires_them() {
-    let site = Site::new();
-    let (map, config) = (site.path("users"), site.path("check.toml"));
-    let settings = format!("director_mail_servers = \"10.2.0.1@old\"\nuser_map = {map:?}\n");
-    std::fs::write(
-        &config,
-        settings + "[[listener]]\ntype = \"imap\"\naddress = \"127.0.0.1:1143\"\n",
-    )
-    .unwrap();
-    let objections = |text: &str| {
-        std::fs::write(&map, text).unwrap();
-        let mut check = Command::new(released());
-        let output = check
-            .args(["check", "--config"])
-            .arg(&config)
-            .output()
-            .unwrap();
-        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).contains("line 2")
-    };
-    assert!(!objections("* old\n# no more\n"));
-    let version = Command::new(released()).arg("--version").output().unwrap();
-    let lacks_records = version.stdout.starts_with(b"homing 0.");
-    assert_eq!(objections("* old\nrequire home records\n"), lacks_records);
-}

@@ -7,8 +7,7 @@
 #
 #   EVENTS            for `days`, which runs only when it is named: some of the events of tests/lab/days
 #   STAGES            for `guide`, likewise: the stages of tests/lab/guide that lose a backend. `walk` is the first one
-#   HOMING_RELEASED   an older package: upgraded from under load, with sockets elsewhere than the package has them
-#   HOMING_RELEASED_ENDS_SESSIONS   not empty: that package cannot hand its sessions over
+#   HOMING_RELEASED   the last release's package: upgraded from under load, with sockets elsewhere than the package has them
 #
 # Each systemd runs in a control group and in namespaces of its own: processes, mounts, network with a loopback interface
 # alone. All of it ends with its first process, and nothing is written but below a directory in /tmp and the cache of
@@ -533,9 +532,7 @@ upgrade_it() {
 upgrade_released() {
     cp "$HOMING_RELEASED" "$inside/root/released.deb"
     must in_it dpkg -i /root/released.deb > "$work/dpkg" 2>&1
-    # Later releases install the settings of a mail proxy, and have those of a director as an example.
-    grep -q '^type = "login"' "$inside/etc/homing/homing.toml" ||
-        must in_it sh -c 'homing config example director.toml > /etc/homing/homing.toml'
+    must in_it sh -c 'homing config example director.toml > /etc/homing/homing.toml'
     configure
     sed -i 's|/run/dovecot/login/director/|/run/dovecot/login/elsewhere/|' "$inside/etc/homing/homing.toml"
     sed 's|director/|elsewhere/|' "$inside/usr/share/doc/homing/examples/dovecot-$version.conf" > "$inside/etc/dovecot/elsewhere.conf"
@@ -553,10 +550,6 @@ upgrade_released() {
     must in_it systemctl restart homing
     sleep 2
     end_load "the first restart after it"
-    begin_load
-    must in_it systemctl restart homing
-    sleep 2
-    end_load "a restart after that"
     # Who includes the file where the released package had it still finds it.
     sed -i 's|/run/dovecot/login/elsewhere/|/run/dovecot/login/director/|' "$inside/etc/homing/homing.toml"
     sed 's|/usr/share/homing/|/usr/share/doc/homing/examples/|' "$here/proxy-$version.conf" > "$inside/etc/dovecot/dovecot.conf"
@@ -599,10 +592,8 @@ refuse_upgrade() {
     sed -i 's/^cores = 1$/cores = 40/' "$inside/etc/homing/homing.toml"
     must in_it homing check --can-start > "$work/check" 2>&1
 
-    # rpm runs the %postun of the package that it replaces.
-    cp "$here/../../golden/released/1.2.0/rpm-postun" "$inside/root/postun-1.2.0"
     sed '1,/^%postun$/d' "$here/../../../dist/rpm/homing.spec" > "$inside/root/postun"
-    for command in "dpkg -i /root/homing.deb" "sh /root/postun 1" "sh /root/postun-1.2.0 1"; do
+    for command in "dpkg -i /root/homing.deb" "sh /root/postun 1"; do
         must in_it sh -c "$command" > "$work/refusal" 2>&1
         grep -q "the cap is 128 MiB" "$work/refusal" || fail "$command gives no reason: $(cat "$work/refusal")"
         [ "$(in_it systemctl show -P MainPID homing)" = "$before" ] || fail "$command has restarted the proxy"
@@ -710,8 +701,6 @@ test_release() {
         boot
         upgrade_released
         halt
-    fi
-    if [ -n "${HOMING_RELEASED:-}" ] && [ -z "${HOMING_RELEASED_ENDS_SESSIONS:-}" ]; then
         boot
         upgrade_released_proxy
         halt

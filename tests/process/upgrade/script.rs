@@ -1,4 +1,4 @@
-//! The exit status of `homing-upgrade`. After status 1 the packages up to 1.2.0 restart the proxy.
+//! The exit status of `homing-upgrade`. After status 1 a caller may restart the proxy.
 
 use std::process::{self, Command};
 

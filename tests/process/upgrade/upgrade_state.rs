@@ -147,10 +147,7 @@ fn graceful_commands_go_on_in_the_new_process() {
 
 #[cfg(feature = "interop")]
 mod interop {
-    use std::fs::{self, Permissions};
     use std::net::TcpListener;
-    use std::os::unix::fs::PermissionsExt;
-    use std::process::Command;
     use std::time::Duration;
 
     use std::net::Ipv4Addr;
@@ -160,7 +157,6 @@ mod interop {
     use crate::process::brute_force::bans::is_turned_away;
     use crate::process::limits::silent_clients::connect_from;
     use homing_kit::standalone::clock;
-    use homing_kit::standalone::homing::PROGRAM;
 
     const BANNED: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 5);
 
@@ -225,91 +221,5 @@ mod interop {
         line.succeed();
         assert!((certificate(), capabilities()) == before);
         assert!(!line.log().contains("cannot take over"));
-    }
-
-    /// Runs Homing behind a relay that clears a feature bit in both hellos, and hangs up at a frame that it stands for.
-    const OLDER: &str = r#"#!/usr/bin/env python3
-import os, socket, struct, sys, threading
-old = socket.socket(fileno=os.dup(0))
-old.setblocking(True)
-new, theirs = socket.socketpair()
-if os.fork():
-    theirs.setblocking(False)
-    os.dup2(theirs.fileno(), 0)
-    os.execv("@PROGRAM@", sys.argv)
-theirs.close()
-def take(source, count, fds):
-    data = bytearray()
-    while len(data) < count:
-        piece, more, _, _ = socket.recv_fds(source, count - len(data), 250)
-        if not piece:
-            raise EOFError
-        data += piece
-        fds += more
-    return data
-def relay(source, sink):
-    is_committed = False
-    try:
-        while True:
-            fds = []
-            head = take(source, 8, fds)
-            kind, _, _, length = struct.unpack("<BBHI", head)
-            payload = take(source, length, fds)
-            is_committed |= kind == 9
-            assert kind != 17 or (@BIT@ == 8 and not is_committed)
-            if kind == 0:
-                payload[20] &= ~@BIT@
-            socket.send_fds(sink, [head], fds)
-            sink.sendall(payload)
-            for fd in fds:
-                os.close(fd)
-    finally:
-        os._exit(0)
-threading.Thread(target=relay, args=(old, new)).start()
-relay(new, old)
-"#;
-
-    /// Starts a proxy whose next upgrade goes to a program without this feature bit.
-    fn before_older_program(bit: u8) -> (Line, Ground) {
-        let (site, ground) = prepare(1);
-        let (program, older) = (site.path("homing"), site.path("older"));
-        let script = OLDER.replace("@PROGRAM@", PROGRAM);
-        fs::copy(PROGRAM, &program).unwrap();
-        fs::write(&older, script.replace("@BIT@", &bit.to_string())).unwrap();
-        fs::set_permissions(&older, Permissions::from_mode(0o755)).unwrap();
-        let mut command = Command::new(&program);
-        command.arg("run").arg("--config").arg(site.config());
-        let line = Line::start_with(site, command);
-        fs::rename(older, program).unwrap();
-        (line, ground)
-    }
-
-    #[test]
-    fn a_program_that_takes_no_operators_over_goes_on_without_them() {
-        let (mut line, ground) = before_older_program(8);
-        let mut ann = busy(&ground, "ann");
-        let mut waiting =
-            upgrade_under(&mut line, &[&["user", "kick", "--within", "1 hour", "ann"]]);
-        let output = waiting.remove(0).join().unwrap();
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(said.contains("goes on with its deadline"), "{said}");
-        assert_eq!(output.status.code(), Some(75));
-        assert_eq!(ann.say("OP"), "b OK done NOOP");
-        wait_until("the log has the result", || {
-            line.log().contains("graceful kick of ann: done")
-        });
-    }
-
-    #[test]
-    fn an_older_program_begins_without_them_and_graceful_kicks_are_done_before() {
-        let (mut line, ground) = before_older_program(2);
-        let mut ann = busy(&ground, "ann");
-        give(&line.site, &["ban", "127.0.0.5", "--for", "1 hour"]);
-        upgrade_under(&mut line, &[&["user", "kick", "--within", "1 hour", "ann"]]);
-        assert_eq!(ann.line(), "");
-        for text in ["Kicked by admin", "forgets bans"] {
-            wait_until(text, || line.log().contains(text));
-        }
-        assert!(!is_turned_away(BANNED, ground.imap));
     }
 }

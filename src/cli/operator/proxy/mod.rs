@@ -6,7 +6,6 @@
 //! | `requests` | commands that are one typed request: `ban`, `leave`, `join`, `failover`, `failback` |
 //! | `maintenance` | whether a proxy can stop, and its drain |
 //! | `process` | reloads and upgrades |
-//! | `uptime_guard` | refuses an upgrade that an older release would not survive |
 //! | `histogram` | how long logins and lookups took |
 //! | `sandbox` | which layers of the sandbox are in force |
 //! | `trust` | what `homing check` asks a running proxy |
@@ -18,4 +17,3 @@ pub(super) mod process;
 pub(super) mod requests;
 pub(super) mod sandbox;
 pub(super) mod trust;
-mod uptime_guard;

@@ -3,13 +3,12 @@
 use std::thread;
 use std::time::Duration;
 
-use super::uptime_guard;
 use crate::operator::connection::client::Client;
 use crate::operator::connection::source::{AdminOptions, Source};
 use crate::operator::display::output;
 use crate::operator::failure::{Code, Failure, Outcome};
 use crate::operator::{Done, connect, tier};
-use homing_api::process::{ProcessStatus, Reload, ShowProcess, Upgrade};
+use homing_api::process::{Reload, ShowProcess, Upgrade};
 use homing_os::{clock, release};
 
 const LOOK_PAUSE: Duration = Duration::from_millis(50);
@@ -78,29 +77,25 @@ pub(crate) fn upgrade(common: &AdminOptions) -> Done {
         true => Code::Settings,
         false => Code::Temporary,
     };
-    uptime_guard::check(&mut client)?;
     let before = tier::call(&mut client, Upgrade {})?;
-    // The connection goes to the new process. An older release answers, but does not know the request.
-    let after: Option<ProcessStatus> = poll("upgrade", || match client.call(ShowProcess {})? {
-        Ok(now) if now.pid != before.pid => Ok(Some(Some(now))),
-        Ok(now) if now.failed_upgrades > before.failed_upgrades => Err(Failure::new(
-            code,
-            format!(
-                "the upgrade has failed, and process {} goes on: {}",
-                now.pid,
-                output::safe(&now.upgrade_failure.unwrap_or_default())
-            ),
-        )),
-        Ok(_) => Ok(None),
-        Err(_) => Ok(Some(None)),
+    // The connection goes to the new process.
+    let after = poll("upgrade", || {
+        let now = tier::call(&mut client, ShowProcess {})?;
+        if now.pid == before.pid && now.failed_upgrades > before.failed_upgrades {
+            let why = output::safe(&now.upgrade_failure.unwrap_or_default());
+            let pid = now.pid;
+            let sentence = format!("the upgrade has failed, and process {pid} goes on: {why}");
+            return Err(Failure::new(code, sentence));
+        }
+        Ok((now.pid != before.pid).then_some(now))
     })?;
-    match (common.json, &after) {
-        (true, _) => output::json(&after)?,
-        (false, Some(now)) => output::print(&format!(
+    if common.json {
+        output::json(&after)?;
+    } else {
+        output::print(&format!(
             "process {} has taken over, version {} ({})\n",
-            now.pid, now.version, now.commit
-        ))?,
-        (false, None) => output::print("an older release has taken over\n")?,
+            after.pid, after.version, after.commit
+        ))?;
     }
     Ok(Outcome::default())
 }

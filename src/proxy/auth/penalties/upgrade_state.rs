@@ -74,8 +74,7 @@ impl Transfer for SharedPenalties {
     }
 
     fn restore(restored: &mut RestoredPenalties, section: RawSection<'_>) -> bool {
-        let of_older_version = || section.read::<PenaltyShard<'_>>().map(Into::into);
-        match section.read().or_else(of_older_version) {
+        match section.read() {
             Some(shard) => restored.add(&shard),
             None => section.read_with(|attacks| restored.attacks = attacks),
         }

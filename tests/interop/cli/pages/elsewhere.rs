@@ -31,7 +31,7 @@ pub const CHANGES_NOTHING: &str = "sysctl kernel.io_uring_disabled=0";
 const FOR_OUR_OWN: &str = "kill -HUP $(pidof homing)";
 
 /// The file in which a test or the package runs the whole command as a page has it.
-const ELSEWHERE: [(&str, &str); 21] = [
+const ELSEWHERE: [(&str, &str); 20] = [
     ("systemctl restart dovecot", PACKAGES),
     ("systemctl stop dovecot", PACKAGES),
     ("systemctl start dovecot", PACKAGES),
@@ -54,7 +54,6 @@ const ELSEWHERE: [(&str, &str); 21] = [
         "tests/interop/cli/pages/start.sh",
     ),
     ("openssl req -x509", "tests/interop/cli/pages/start.sh"),
-    ("homing keep-sockets", "dist/homing.service"),
     (
         "podman build -f dist/oci/Containerfile -t homing .",
         "tests/lab/packages/oci.sh",

@@ -152,7 +152,7 @@ if says == "garbage":
     sock.sendall(b"HTTP/1.1 400 Bad Request\r\n\r\n")
     time.sleep(600)
 version = 999 if says == "version" else 1
-say(0, b"HOMING TAKEOVER\n" + struct.pack("<I", version))
+say(0, b"HOMING TAKEOVER\n" + struct.pack("<IB", version, 0x3f))
 if says == "version":
     time.sleep(600)
 assert frame() == 1

@@ -1,7 +1,6 @@
 //! Thousands of users at one address, on a clock of the test.
 
-use homing_wire::upgrade::Features;
-use homing_wire::upgrade_state::{PenaltyShard, SectionWriter, Stage, Transfer, sections, write};
+use homing_wire::upgrade_state::{SectionWriter, Stage, Transfer, sections};
 
 use super::*;
 
@@ -48,9 +47,7 @@ fn see_phones(shared: &Arc<SharedPenalties>) -> u64 {
 
 fn payloads(shared: &SharedPenalties) -> impl Iterator<Item = Secret> {
     let mut all = Vec::new();
-    SectionWriter::run(shared, Stage::Serving, Features::ALL, |payload| {
-        all.push(payload)
-    });
+    SectionWriter::run(shared, Stage::Serving, |payload| all.push(payload));
     all.into_iter()
 }
 
@@ -165,22 +162,4 @@ fn an_upgrade_keeps_all_old_passwords() {
     let after = upgraded(payloads(&before));
     retry_phones(&after, now);
     log_in(&after, "ben", now);
-}
-
-#[test]
-fn an_upgrade_from_a_version_without_the_tables_of_passwords_keeps_what_it_had() {
-    let before = Arc::default();
-    log_in(&before, "ben", 0);
-    fail(&before, "phone", "old", 0);
-    let of_older_version = payloads(&before).filter_map(|payload| {
-        let shard: PenaltyShard<'_> = sections(&payload).next()?.read()?;
-        let mut shorter = Secret::default();
-        write(&shard, &mut shorter);
-        Some(shorter)
-    });
-    let after = upgraded(of_older_version);
-    assert_eq!(ask(&mut turn(&after, OFFICE, "cleo", "secret"), 1), HELD);
-    log_in(&after, "ben", 1);
-    fail(&after, "phone", "old", 1);
-    log_in(&after, "cleo", 2);
 }
