@@ -27,7 +27,7 @@ pub struct CheckedBackend<'a> {
 impl CheckedBackend<'_> {
     /// The backend's part in the verdict at the time `now`.
     ///
-    /// `failing_users` is called only if a check is rejected, and is told whether another backend passes that check.
+    /// `failing_users` is called only if a check is rejected, and is told whether a backend of the tag passes that check.
     pub fn evidence(
         self,
         failing_users: impl FnOnce(bool) -> BTreeSet<u32>,

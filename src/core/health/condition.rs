@@ -14,7 +14,7 @@ pub(super) enum Condition {
     Good,
     /// The check is changing its state, or other backends may turn out to fail it too.
     Doubtful,
-    /// The check's password or certificate is rejected, and another backend has accepted it.
+    /// The check's password or certificate is rejected, and another backend of the tag has accepted it.
     Rejected,
     /// The backend takes no new client, and serves its sessions.
     Full,
@@ -43,7 +43,7 @@ impl Health {
             Failed if self.is_full(probe, watch) => Condition::Full,
             Failed if self.shared_failures.may_be_shared(probe) => Condition::Doubtful,
             Failed => Condition::Failed(Reverse(self.check_fence_delay(probe, watch))),
-            Good if self.rejections.abstains(probe) => Condition::Rejected,
+            Good if self.rejection_abstains(probe) => Condition::Rejected,
             Good => Condition::Good,
             Unknown | NotAccepting => Condition::Doubtful,
         })

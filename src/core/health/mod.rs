@@ -561,7 +561,7 @@ impl Health {
         }
         self.me = Some(view.me);
         self.suspend_unusable(&view);
-        self.review_rejections();
+        self.review_rejections(&view);
         self.apply_overrides(&view);
         self.take_recalled(view.handshaked, &view.backends, now);
         self.commands.retain(|backend, _| is_there(*backend));

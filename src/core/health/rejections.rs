@@ -2,6 +2,9 @@
 //!
 //! A check's account expires more often than one backend loses its passdb, so a rejection never takes a backend down.
 //!
+//! Only the backends of one tag are compared, since another tag may have another passdb. A disabled backend is left out:
+//! it may have been off since before the account expired.
+//!
 //! | the last answer of another backend to that check | the rejected check |
 //! |---|---|
 //! | was a pass, even if that backend has died since | abstains: the backend neither returns nor takes over a pair |
@@ -10,7 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::renumbering::Renumbering;
-use super::{Failure, FailureKind, Health, Probe, State, Step, Verdict, Watch};
+use super::{Backend, Failure, FailureKind, Health, Probe, State, Step, Verdict, View, Watch};
 use crate::ring::Level;
 use crate::{Mono, Wall};
 use homing_wire::health::UserLogins;
@@ -27,12 +30,25 @@ pub(super) struct Rejection {
     pub count: u32,
 }
 
+/// Some checks of each tag, by their numbers.
+#[derive(Debug, Default)]
+pub(super) struct ChecksByTag(BTreeMap<Vec<u8>, BTreeSet<usize>>);
+
+impl ChecksByTag {
+    /// Whether the tag of the probe's backend has the probe's check.
+    pub fn contains(&self, probe: Probe, view: &View) -> bool {
+        let backend = view.backends.get(&probe.backend);
+        let checks = backend.and_then(|backend| self.0.get(&backend.tag));
+        checks.is_some_and(|checks| checks.contains(&probe.check))
+    }
+}
+
 /// The rejected checks of this proxy.
 #[derive(Debug, Default)]
 pub(super) struct Rejections {
     checks: BTreeMap<Probe, Rejection>,
     /// The checks to which some backend's last answer was a pass, or which some backend has not been asked yet.
-    accepted: BTreeSet<usize>,
+    accepted: ChecksByTag,
     /// Users' logins at the backends that reject a check. Only proxies of 1.3.0 decide by them.
     logins: BTreeMap<BackendId, UserLogins>,
 }
@@ -44,11 +60,6 @@ impl Rejections {
 
     pub fn forget(&mut self, probe: Probe) {
         self.checks.remove(&probe);
-    }
-
-    /// Whether a check is rejected, and the fault may be the backend's.
-    pub fn abstains(&self, probe: Probe) -> bool {
-        self.checks.contains_key(&probe) && self.accepted.contains(&probe.check)
     }
 
     /// The users' logins at a backend, as this proxy reports them.
@@ -74,22 +85,49 @@ impl Health {
 
     /// Finds the checks whose rejections abstain. After a start any backend may be probed first, so one that has not
     /// been probed counts like a pass.
-    pub(super) fn review_rejections(&mut self) {
+    pub(super) fn review_rejections(&mut self, view: &View) {
         let rejected = &mut self.rejections.checks;
         rejected.retain(|probe, _| self.watches.contains_key(probe));
-        let accepting = self.watches.iter().filter(|&(&probe, watch)| {
-            (watch.last_passed.is_some() || watch.probed.is_none()) && self.is_pass_accepted(probe)
+        self.rejections.accepted = self.accepted_checks(view, |watch| {
+            watch.last_passed.is_some() || watch.probed.is_none()
         });
-        self.rejections.accepted = accepting.map(|(probe, _)| probe.check).collect();
+    }
+
+    /// Whether a check is rejected, and the fault may be the backend's.
+    pub(super) fn rejection_abstains(&self, probe: Probe) -> bool {
+        let is_accepted = |view| self.rejections.accepted.contains(probe, view);
+        self.rejections.get(probe).is_some() && self.view.as_ref().is_some_and(is_accepted)
     }
 
     /// The checks that some backend passes now.
-    pub(super) fn passing_checks(&self) -> BTreeSet<usize> {
-        let passes = |&(&probe, watch): &(&Probe, &Watch)| {
-            watch.says() == Verdict::Good && self.is_pass_accepted(probe)
-        };
-        let passing = self.watches.iter().filter(passes);
-        passing.map(|(probe, _)| probe.check).collect()
+    pub(super) fn passing_checks(&self, view: &View) -> ChecksByTag {
+        self.accepted_checks(view, |watch| watch.says() == Verdict::Good)
+    }
+
+    /// The checks whose password and certificate some backend accepts, as far as `has_passed` holds for its results.
+    fn accepted_checks(&self, view: &View, has_passed: impl Fn(&Watch) -> bool) -> ChecksByTag {
+        let mut accepted = BTreeMap::<&[u8], BTreeSet<usize>>::new();
+        for (&probe, watch) in &self.watches {
+            if let Some(backend) = view.backends.get(&probe.backend)
+                && has_passed(watch)
+                && self.is_pass_accepted(probe)
+                && !self.is_disabled(probe.backend, backend)
+            {
+                accepted
+                    .entry(&backend.tag)
+                    .or_default()
+                    .insert(probe.check);
+            }
+        }
+        let owned = accepted
+            .into_iter()
+            .map(|(tag, checks)| (tag.to_vec(), checks));
+        ChecksByTag(owned.collect())
+    }
+
+    /// Whether a backend is down, and not by health.
+    fn is_disabled(&self, id: BackendId, backend: &Backend) -> bool {
+        backend.down && !self.known_mark(id).is_down_by_health()
     }
 
     /// Whether the last pass in a probe's [`Watch`] shows that the check's password and certificate are accepted.
@@ -100,7 +138,7 @@ impl Health {
     /// Whether only an abstaining check keeps a backend from being good, and has been rejected `fall` times.
     pub(super) fn is_rejecting(&self, backend: BackendId) -> bool {
         let has_lasted = |(&probe, rejection): (&Probe, &Rejection)| {
-            self.rejections.abstains(probe)
+            self.rejection_abstains(probe)
                 && rejection.count >= self.policy.checks[probe.check].rhythm.fall
         };
         let mut rejections = self.rejections.checks.range(Probe::all_of(backend));

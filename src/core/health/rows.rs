@@ -38,7 +38,7 @@ pub struct Row {
     pub fails_after_login: bool,
     /// The last failure was a rejected password or certificate, which says nothing of users' logins.
     pub is_rejected: bool,
-    /// Some backend passes this check now, so its password and certificate are valid.
+    /// Some backend of the tag passes this check now, so its password and certificate are valid.
     pub passes_somewhere: bool,
     /// What all proxies say of the backend, by all of their checks, this one included.
     pub tally: Tally,
@@ -101,12 +101,12 @@ impl Health {
                 down: backend.down,
             })
         };
-        let passing_checks = self.passing_checks();
+        let passing_checks = self.passing_checks(view);
         let of_check = |(probe, watch): (&Probe, &Watch)| {
             let plan = &self.policy.checks[probe.check];
             let mut row = Row {
                 protocol: plan.protocol,
-                passes_somewhere: passing_checks.contains(&probe.check),
+                passes_somewhere: passing_checks.contains(*probe, view),
                 ..row(probe.backend, &plan.name, Some(watch))?
             };
             if let Some(rejection) = self.rejections.get(*probe) {

@@ -86,6 +86,48 @@ fn a_standby_that_rejects_takes_over_only_if_its_primary_has_rejected_too() {
 }
 
 #[test]
+fn a_pair_fails_over_by_its_own_rejections_whatever_another_pair_passes() {
+    for has_primary_rejected in [false, true] {
+        let mut world = World::new(3, 4, &policy());
+        for (&id, backend) in world.nodes.iter_mut().flat_map(|node| &mut node.list) {
+            let tag = if id <= ip(2) { "one" } else { "two" };
+            backend.tag = tag.into();
+            backend.role = Some(PairRole::of(id == ip(2) || id == ip(4), false));
+            backend.users *= u64::from(PairRole::serves(backend.role));
+        }
+        world.run(5);
+        world.reject(2);
+        if has_primary_rejected {
+            world.reject(1);
+        }
+        world.assert_untouched_for(SOON);
+        let standby = &world.nodes[0].health.rows(world.now)[1];
+        assert_eq!(standby.passes_somewhere, !has_primary_rejected);
+        world.fail_by(1, FailureKind::Refused);
+        world.run(60);
+        assert_eq!(world.down(0) == [1], has_primary_rejected);
+    }
+}
+
+#[test]
+fn the_last_pass_of_a_backend_that_is_off_counts_unless_it_is_disabled() {
+    for is_disabled in [false, true] {
+        let mut world = tier(3, 5);
+        for node in &mut world.nodes {
+            node.list.get_mut(&ip(5)).unwrap().down = is_disabled;
+        }
+        world.fail_by(5, FailureKind::NoGreeting);
+        world.run(2 * SOON);
+        world.fail_by(1, FailureKind::NoGreeting);
+        world.run(2 * SOON);
+        assert_eq!(world.down(0), [1, 5]);
+        (1..=4).for_each(|backend| world.reject(backend));
+        world.run(2 * SOON);
+        assert_eq!(world.down(0) == [5], is_disabled);
+    }
+}
+
+#[test]
 fn the_host_of_a_dormant_standby_proves_no_password() {
     let mut world = World::new(1, 3, &policy());
     let standby = world.nodes[0].list.get_mut(&ip(3)).unwrap();
