@@ -3,6 +3,8 @@
 //! In a burst a full listen queue drops the last packet of a handshake. With a SYN cookie the backend then knows nothing
 //! of the connection, while the proxy waits for a greeting. The queue is first in, first out, so a greeting on a later
 //! connection proves the loss. A slow, full or frozen backend gives no such proof, and so gets no second connection.
+//!
+//! That holds only for a connection on which the proxy has sent nothing, neither a PROXY header nor TLS.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 

@@ -10,7 +10,7 @@ use homing_mail::log::BackendFailureKind;
 use homing_mail::session::{BackendManner, Destination};
 use homing_os::clock::nanos;
 use homing_os::tcp;
-use homing_tls::{TlsErrorKind, TlsPeer};
+use homing_tls::{Stream, TlsErrorKind, TlsPeer};
 
 use super::backend_queue::BackendAdmission;
 use super::handshake::choose_records;
@@ -169,9 +169,14 @@ impl Login {
         }
     }
 
-    /// Connects again if the backend's kernel has forgotten the connection. Where Homing speaks first, TCP does that.
+    /// Connects again if the backend's kernel has forgotten the connection.
+    ///
+    /// After a PROXY header or with TLS, TCP's retransmission restores the connection. A late greeting has other causes
+    /// there: Postfix looks up the client's name first.
     pub(super) fn look_for_greeting(&mut self, context: &SessionContext<'_>) {
-        if !self.session.awaits_greeting() || self.session.is_connecting() {
+        let has_tls = self.backend.as_deref().is_some_and(Stream::has_tls);
+        let has_spoken = has_tls || self.session.speaks_as_client();
+        if has_spoken || !self.session.awaits_greeting() || self.session.is_connecting() {
             return;
         }
         match (self.queue.ungreeted(context.now), self.session.backend()) {

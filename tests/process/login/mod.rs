@@ -8,6 +8,7 @@ pub mod backend_wait;
 pub mod default_domain;
 pub mod dovecot_auth;
 pub mod greeting;
+pub mod late_greetings;
 pub mod load_balancers;
 pub mod mechanisms;
 pub mod nginx_stacks;
