@@ -145,6 +145,8 @@ pub struct Watch {
     begun: Mono,
     /// When the next probe begins.
     next: Mono,
+    /// When the regular probe is due, if [`Watch::hasten`] has asked for an earlier one since the last result.
+    regular: Option<Mono>,
     /// One is under way.
     pub running: bool,
     /// How long probes took.
@@ -178,6 +180,7 @@ impl Watch {
             valid_from: now,
             begun: now,
             next: now.after(random % rhythm.interval.max(1)),
+            regular: None,
             running: false,
             times: Times::default(),
         }
@@ -204,6 +207,7 @@ impl Watch {
     /// A probe could not be begun, which says nothing of the backend. It is tried again at the next time.
     pub fn not_begun(&mut self, why: String) {
         self.running = false;
+        self.regular = None;
         self.probed = Some(self.begun);
         self.error = Some(why);
     }
@@ -224,11 +228,16 @@ impl Watch {
         }
     }
 
-    /// Makes the next probe due now, unless the last one has failed or has only just begun. So a backend in trouble gets
-    /// no more probes than usual.
+    /// Makes an early probe due now, unless the last one has failed or has only just begun. So a backend in trouble gets
+    /// only one probe more than usual.
+    ///
+    /// A failed early probe does not bring the verdict forward. Otherwise all proxies would count from the first seconds
+    /// of a stall, and fence the backend for a stall that mostly ends before `fall` regular probes have failed.
     pub fn hasten(&mut self, now: Mono) {
-        if !self.running && self.failing.is_none() && self.state != State::Down {
-            self.next = self.next.min(now.max(self.begun.after(SHORTEST_INTERVAL)));
+        let early = now.max(self.begun.after(SHORTEST_INTERVAL));
+        let is_in_trouble = self.failing.is_some() || self.state == State::Down;
+        if !self.running && !is_in_trouble && self.regular.is_none() && early < self.next {
+            self.regular = Some(std::mem::replace(&mut self.next, early));
         }
     }
 
@@ -327,7 +336,8 @@ impl Watch {
             && failed * 100 >= rhythm.fall_share.saturating_mul(window)
     }
 
-    /// A probe has ended. `true`: the state is another one now.
+    /// A probe has ended. `true`: the state is another one now. An [early](Watch::hasten) probe's failure counts only if
+    /// the regular probe is due by now.
     pub fn ended(
         &mut self,
         result: Result<(), Failure>,
@@ -336,6 +346,16 @@ impl Watch {
         wall: Wall,
     ) -> bool {
         let has_passed = result.is_ok();
+        if let Some(regular) = self.regular.filter(|_| !has_passed) {
+            if now < regular {
+                self.running = false;
+                self.next = regular;
+                return false;
+            }
+            // The probe has lasted until the regular one was due, and takes its place.
+            self.next = self.next.after(regular.since(self.begun));
+        }
+        self.regular = None;
         let has_changed = self.count_result(result, rhythm, now);
         if has_changed {
             self.since = wall;
@@ -495,6 +515,53 @@ mod tests {
             };
             watch.ended(Err(silence), RHYTHM, Mono(RHYTHM.timeout), Wall(0));
             assert_eq!(watch.has_sign_of_life(RHYTHM), counts);
+        }
+    }
+
+    /// When a stall has taken the check down, and how many probes have begun during it.
+    #[derive(Debug, Default)]
+    struct Stalled {
+        down_at: Option<Mono>,
+        probes: u32,
+    }
+
+    /// The stall begins a minute after the start. With logins, a greeting is late from 1.5 s on.
+    fn stall(seconds: u64, phase: u64, has_logins: bool) -> Stalled {
+        const STEP: u64 = Mono::SECOND / 10;
+        let stall = Mono(60 * Mono::SECOND)..Mono((60 + seconds) * Mono::SECOND);
+        let mut watch = Watch::new(RHYTHM, phase, Mono(0), Wall(0));
+        let mut seen = Stalled::default();
+        for now in (0..1500).map(|step| Mono(step * STEP)) {
+            let is_stalled = stall.contains(&now);
+            if has_logins && is_stalled && now.since(stall.start) >= 15 * STEP {
+                watch.hasten(now);
+            }
+            let without_jitter = RHYTHM.interval / JITTER_PARTS;
+            if watch.begin(RHYTHM, without_jitter, now) && is_stalled {
+                seen.probes += 1;
+            }
+            if watch.running && (!is_stalled || now.since(watch.begun) >= RHYTHM.timeout) {
+                let result = if is_stalled { bad() } else { Ok(()) };
+                watch.ended(result, RHYTHM, now, Wall(0));
+            }
+            if watch.state == State::Down {
+                seen.down_at.get_or_insert(now);
+            }
+        }
+        seen
+    }
+
+    #[test]
+    fn logins_at_a_stalled_backend_neither_hasten_nor_delay_its_failover() {
+        for (seconds, phases_down) in [(24, 0), (28, 6), (36, 20)] {
+            let mut down = 0;
+            for phase in (0..20).map(|half| half * Mono::SECOND / 2) {
+                let (idle, busy) = (stall(seconds, phase, false), stall(seconds, phase, true));
+                assert_eq!(busy.down_at, idle.down_at, "{seconds} s, phase {phase}");
+                assert!(busy.probes <= idle.probes + 1, "{busy:?}, {idle:?}");
+                down += u32::from(busy.down_at.is_some());
+            }
+            assert_eq!(down, phases_down, "{seconds} s");
         }
     }
 

@@ -403,10 +403,10 @@ fn one_passed_probe_of_a_full_backend_is_followed_by_no_failover() {
 }
 
 #[test]
-fn a_late_greeting_hastens_only_a_check_that_passes() {
+fn a_late_greeting_hastens_a_check_and_only_its_passes_count() {
     let mut policy = policy();
     policy.checks[0].rhythm.interval = 60 * Mono::SECOND;
-    for (is_frozen, probes) in [(false, 5), (true, 1)] {
+    for (is_frozen, probes) in [(false, 5), (true, 0)] {
         let mut world = World::new(1, 2, &policy);
         world.run(70);
         if is_frozen {
