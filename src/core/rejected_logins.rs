@@ -1,4 +1,5 @@
-//! The latest logins that each backend has rejected. They show a passdb that has lost its users.
+//! The latest logins that each backend has rejected. They show a passdb that has lost its users, or a hung mount whose
+//! stuck processes have filled each user's session limit.
 //!
 //! The phone of a closed account is rejected too, all night. So each login has the time since which its user has failed.
 //! If another user has logged in at the backend after that time, the fault is the account's.
@@ -27,9 +28,22 @@ pub struct FailedLogin {
     pub at: Mono,
     /// The first rejection after the user's last login, or `at` if there was none.
     pub first: Mono,
+    /// The user had too many sessions.
+    pub is_at_limit: bool,
 }
 
 impl FailedLogin {
+    /// A user's first failure, for another reason than a session limit.
+    pub fn new(user: u32, network: IpAddr, at: Mono) -> FailedLogin {
+        FailedLogin {
+            user,
+            network,
+            at,
+            first: at,
+            is_at_limit: false,
+        }
+    }
+
     /// Whether the user has only begun to fail after the backend's `last_login`, so that the backend may be at fault.
     pub fn began_after(&self, last_login: Option<Mono>) -> bool {
         Some(self.first) >= last_login
@@ -43,6 +57,7 @@ impl FailedLogin {
             network: self.network,
             age: self.age(now),
             rejected_for_ms: now.duration_since(self.first).as_millis() as u64,
+            is_at_limit: self.is_at_limit,
         }
     }
 
@@ -66,10 +81,13 @@ struct Latest {
 pub struct RejectedLogins(BTreeMap<BackendId, Latest>);
 
 impl RejectedLogins {
-    /// Notes that `backend` has rejected a name or a password.
+    /// Notes that `backend` has rejected a login. At a session limit it has accepted the password, so
+    /// [`RejectedLogins::failing`] does not return that login.
     pub fn record(&mut self, backend: BackendId, login: FailedLogin) {
-        self.record_fault(backend, login);
-        if let Some(Latest { rejections, .. }) = self.0.get_mut(&backend) {
+        if !login.is_at_limit {
+            self.record_fault(backend, login);
+        }
+        if let Some(Latest { rejections, .. }) = self.latest(backend) {
             rejections.retain(|other| other.user != login.user && other.network != login.network);
             rejections.truncate(FEWEST_REJECTED - 1);
             rejections.insert(0, login);
@@ -78,13 +96,17 @@ impl RejectedLogins {
 
     /// Notes that a login has failed by a fault of `backend`. Only [`RejectedLogins::failing`] returns it.
     pub fn record_fault(&mut self, backend: BackendId, login: FailedLogin) {
-        if self.0.len() >= MAX_BACKENDS && !self.0.contains_key(&backend) {
-            return;
+        if let Some(Latest { failures, .. }) = self.latest(backend) {
+            failures.retain(|other| other.user != login.user);
+            failures.truncate(UserLogins::ENOUGH - 1);
+            failures.insert(0, login);
         }
-        let failures = &mut self.0.entry(backend).or_default().failures;
-        failures.retain(|other| other.user != login.user);
-        failures.truncate(UserLogins::ENOUGH - 1);
-        failures.insert(0, login);
+    }
+
+    /// `None`: there is no room for another backend.
+    fn latest(&mut self, backend: BackendId) -> Option<&mut Latest> {
+        let has_room = self.0.len() < MAX_BACKENDS || self.0.contains_key(&backend);
+        has_room.then(|| self.0.entry(backend).or_default())
     }
 
     /// Forgets all logins at a backend.
@@ -117,7 +139,7 @@ impl RejectedLogins {
         self.0.retain(|&backend, latest| {
             latest.rejections.retain(is_recent);
             logins.extend(latest.rejections.iter().map(|it| it.reported(backend, now)));
-            latest.failures.iter().any(is_recent)
+            !latest.rejections.is_empty() || latest.failures.iter().any(is_recent)
         });
         logins
     }

@@ -144,13 +144,11 @@ impl Outcomes {
             return;
         };
         let login = FailedLogin {
-            user: attempt.user,
-            network: network(client),
-            at: now,
             first: self
                 .rejected_users
                 .first_rejection(attempt.user)
                 .unwrap_or(now),
+            ..FailedLogin::new(attempt.user, network(client), now)
         };
         // A port that has never served anybody may be closed on purpose.
         if self.has_served(backend, attempt.protocol) && login.began_after(self.last_login(backend))
@@ -180,17 +178,31 @@ impl Outcomes {
         let Some(backend) = attempt.backend else {
             return;
         };
-        let mut login = FailedLogin {
-            user: attempt.user,
-            network: network(client),
-            at: now,
-            first: now,
-        };
-        if !self.clients.knows_user_at(attempt.user, client) {
-            return self.unknown_logins.lock().record_fault(backend, login);
+        let login = FailedLogin::new(attempt.user, network(client), now);
+        if self.clients.knows_user_at(attempt.user, client) {
+            self.record_rejected_client(backend, login);
+        } else {
+            self.unknown_logins.lock().record_fault(backend, login);
         }
+    }
+
+    /// Records that a user has too many sessions. That counts as [`Outcomes::record_rejected_login`] does, except for
+    /// [`Outcomes::failing_users`]: the backend's passdb works.
+    pub fn record_session_limit(&self, attempt: Attempt, client: IpAddr, now: Mono) {
+        if let Some(backend) = attempt.backend
+            && self.clients.knows_user_at(attempt.user, client)
+        {
+            let login = FailedLogin {
+                is_at_limit: true,
+                ..FailedLogin::new(attempt.user, network(client), now)
+            };
+            self.record_rejected_client(backend, login);
+        }
+    }
+
+    fn record_rejected_client(&self, backend: BackendId, mut login: FailedLogin) {
         self.regular_users.lock().record_rejection(backend, login);
-        login.first = self.rejected_users.record(attempt.user, now);
+        login.first = self.rejected_users.record(login.user, login.at);
         if login.began_after(self.last_login(backend)) {
             self.rejected_logins.lock().record(backend, login);
         }
@@ -205,7 +217,7 @@ impl Outcomes {
         reports.flatten().collect()
     }
 
-    /// The latest logins of known clients from [`Outcomes::record_rejected_login`].
+    /// The latest rejected logins of known clients.
     pub fn rejected_logins(&self, now: Mono) -> Vec<RejectedLogin> {
         self.rejected_logins.lock().recent(now)
     }

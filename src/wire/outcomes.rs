@@ -107,10 +107,10 @@ pub struct OutcomeRow {
 
 /// A login that a backend has rejected, from a network where its user has logged in before.
 ///
-/// A rejection is no [`Fault`]: most are wrong passwords, and 1.1.0 cannot read evidence with an unknown fault.
+/// A rejection is no [`Fault`]: most are wrong passwords, or the sessions of one user who has too many.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RejectedLogin {
-    /// The backend that has rejected the name or the password.
+    /// The backend at which the login was rejected.
     pub backend: BackendId,
     /// The hash by which the user is sampled.
     pub user: u32,
@@ -121,6 +121,9 @@ pub struct RejectedLogin {
     /// The milliseconds since the first rejection after the user's last login. Zero from 1.2.0.
     #[serde(default)]
     pub rejected_for_ms: u64,
+    /// The user had too many sessions. Otherwise the name or the password was rejected.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_at_limit: bool,
 }
 
 /// The users whom a backend has had in its busiest hour, through one proxy.

@@ -373,6 +373,9 @@ impl Talk {
         let answer = match name.as_str() {
             "CAPABILITY" => format!("* CAPABILITY {offer}\r\n{tag} OK done"),
             "LOGIN" if line.ends_with("\"full\"") => format!("{tag} NO [LIMIT] Too many sessions"),
+            "LOGIN" if line.ends_with("\"stuck\"") => {
+                format!("{tag} NO [UNAVAILABLE] Too many (mail_max_userip_connections=10)")
+            }
             "LOGIN" if !line.ends_with("\"secret\"") && !line.ends_with(ONCE) => {
                 format!("{tag} NO [AUTHENTICATIONFAILED] No such user")
             }

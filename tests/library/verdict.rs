@@ -18,7 +18,7 @@ use homing_user_table::outcomes::Outcomes;
 use homing_user_table::proven::TableEntry;
 use homing_wire::health::RecoveryException;
 use homing_wire::identity::BackendId;
-use homing_wire::outcomes::{Fault, UserOutcome, UserSample, sample_hash};
+use homing_wire::outcomes::{Fault, RejectedLogin, UserOutcome, UserSample, sample_hash};
 use homing_wire::upgrade_state::{Transfer, sections, write};
 
 fn at(seconds: u64) -> Mono {
@@ -684,6 +684,26 @@ fn quiet_site(incident: fn(&Moment<'_>)) -> Stage {
     stage.users.per_minute = 0;
     stage.incident = incident;
     stage
+}
+
+#[test]
+fn an_office_at_the_session_limit_does_not_confirm_a_rejected_check() {
+    let mut stage = situation("one office at the session limit").stage();
+    stage.reject_check(1);
+    assert_eq!(Model::before(&stage).run(&stage, 30).answer, Answer::AtRisk);
+    stage.incident = |moment| moment.reject(20, 1, true);
+    assert_eq!(Model::before(&stage).run(&stage, 30).answer, Answer::Partly);
+}
+
+#[test]
+fn a_rejection_has_the_form_of_1_4_0_unless_it_is_at_a_limit() {
+    const RELEASED: &str = r#"{"backend":"192.0.2.1","user":7,"network":"203.0.113.1","age":3,"rejected_for_ms":3000}"#;
+    let mut login: RejectedLogin = serde_json::from_str(RELEASED).unwrap();
+    assert!(!login.is_at_limit);
+    assert_eq!(serde_json::to_string(&login).unwrap(), RELEASED);
+    login.is_at_limit = true;
+    let with_limit = RELEASED.replace('}', r#","is_at_limit":true}"#);
+    assert_eq!(serde_json::to_string(&login).unwrap(), with_limit);
 }
 
 #[test]

@@ -98,7 +98,9 @@ fn are_served(views: &[View<'_>], protocols: &[String], seconds: u64) -> bool {
 /// Whether enough users fail to show that a rejected check is more than a fault of the check's own settings.
 fn do_users_fail(views: &[View<'_>], rejected: &[&RejectedLogin]) -> bool {
     let failing = views.iter().flat_map(|view| &view.backend.failing_users);
-    let recent = rejected.iter().filter(|login| login.age < WINDOW);
+    let recent = rejected
+        .iter()
+        .filter(|login| login.age < WINDOW && !login.is_at_limit);
     let users = failing.chain(recent.map(|login| &login.user));
     BTreeSet::from_iter(users).len() >= UserLogins::ENOUGH
 }

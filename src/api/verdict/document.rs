@@ -89,6 +89,7 @@ causes! {
     BackendUnreachable: "backend_unreachable", "unreachable", "A backend accepts no connections, or does not respond.";
     LoginsFail: "logins_fail", "logins fail", "A backend responds to logins with a temporary failure.";
     LoginsRejected: "logins_rejected", "rejects users", "A backend rejects known users, and serves nobody.";
+    SessionLimit: "session_limit", "session limit", "All users of a backend have too many sessions.";
     AuthFails: "auth_fails", "auth fails", "The auth service or the user map of a proxy fails.";
     PromotePending: "promote_pending", "awaits promotion", "The `promote_command` of a tag fails, or still runs.";
     ChecksFail: "checks_fail", "checks fail", "A backend fails its health checks.";

@@ -1,4 +1,5 @@
-//! The rule for a backend whose passdb has lost its users. Each single rejection looks like a wrong password.
+//! The rule for a backend that rejects its users: its passdb has lost them, or processes that hang at its mount fill
+//! their session limits. Each single rejection looks like a wrong password, or like a client with too many connections.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -94,16 +95,31 @@ fn last_logins(tier: &TierEvidence) -> BTreeMap<BackendId, u64> {
 
 /// Judges the `logins` of one backend.
 fn symptom<'a>(logins: &[&RejectedLogin], tier: &TierEvidence) -> Option<Symptom<'a>> {
-    let failing = users_at_own_networks(logins);
-    if failing.count() < FEWEST_REJECTED as u64 || logins.iter().all(|login| login.age >= WINDOW) {
+    let counted = one_per_user_and_network(logins);
+    if counted.len() < FEWEST_REJECTED || logins.iter().all(|login| login.age >= WINDOW) {
         return None;
     }
+    let at_limit = counted.iter().filter(|login| login.is_at_limit);
+    let (cause, template, detail) = if 2 * at_limit.count() > counted.len() {
+        (
+            Cause::SessionLimit,
+            "known users are at their session limit, and nobody is served, at {}",
+            "check whether its mount hangs, before you raise mail_max_userip_connections",
+        )
+    } else {
+        (
+            Cause::LoginsRejected,
+            "known users are rejected, and nobody is served, at {}",
+            "check the passdb and the userdb",
+        )
+    };
+    let ages = counted.iter().map(|login| (login.user, login.age));
     let oldest = logins.iter().max_by_key(|login| login.age)?;
     let id = oldest.backend;
     let mut backends = tier.members().flat_map(|(_, proxy)| &proxy.backends);
     Some(Symptom {
-        detail: "check the passdb and the userdb".to_owned(),
-        failing,
+        detail: detail.to_owned(),
+        failing: UserSample::new(u32::MAX, ages.collect()),
         stranded: backends
             .find(|backend| backend.id == id)
             .map_or(0, |backend| backend.users),
@@ -111,21 +127,23 @@ fn symptom<'a>(logins: &[&RejectedLogin], tier: &TierEvidence) -> Option<Symptom
         ..Symptom::new(
             Place::Backend(id),
             Answer::No,
-            Cause::LoginsRejected,
-            "known users are rejected, and nobody is served, at {}",
+            cause,
+            template,
             &format!("homing backend show {id}"),
         )
     })
 }
 
-/// Distinct users of whom no two share a network. One office may come through all proxies.
-fn users_at_own_networks(logins: &[&RejectedLogin]) -> UserSample {
+/// The first logins of which no two share a user or a network. One office may come through all proxies.
+fn one_per_user_and_network<'a>(logins: &[&'a RejectedLogin]) -> Vec<&'a RejectedLogin> {
     let mut networks = BTreeSet::new();
-    let mut ages = BTreeMap::new();
-    for login in logins {
-        if !ages.contains_key(&login.user) && networks.insert(login.network) {
-            ages.insert(login.user, login.age);
+    let mut users = BTreeSet::new();
+    let mut counted = Vec::new();
+    for &login in logins {
+        if !users.contains(&login.user) && networks.insert(login.network) {
+            users.insert(login.user);
+            counted.push(login);
         }
     }
-    UserSample::new(u32::MAX, ages.into_iter().collect())
+    counted
 }

@@ -13,6 +13,7 @@ use homing_mail::log::{BackendFailureKind, elements, named};
 use homing_mail::penalty::network;
 use homing_os::clock;
 use homing_settings::Haproxy;
+use homing_wire::identity::BackendId;
 use homing_wire::outcomes::{Fault, UserOutcome, sample_hash};
 
 use super::state::Login;
@@ -124,7 +125,23 @@ impl Login {
                 ..self.attempt()
             };
             outcomes.record_rejected_login(attempt, self.client_ip(), context.now);
+        } else if matches!(failure.reason, Reason::UserLimit { .. }) {
+            self.record_session_limit(failure.backend, context);
         }
+    }
+
+    /// Records that the user has too many sessions, also if another try follows: the client may leave before the last.
+    pub(super) fn record_session_limit(
+        &self,
+        backend: Option<BackendId>,
+        context: &SessionContext<'_>,
+    ) {
+        let attempt = Attempt {
+            backend,
+            ..self.attempt()
+        };
+        let outcomes = &context.placement.user_table().outcomes;
+        outcomes.record_session_limit(attempt, self.client_ip(), context.now);
     }
 
     fn record_fault(&self, fault: Fault, context: &mut SessionContext<'_>) {

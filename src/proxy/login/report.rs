@@ -36,7 +36,10 @@ impl Login {
             }
             match &event {
                 Event::Started { after, .. } => self.record_success(*after, context),
-                Event::Again { .. } if event.is_user_limit() => self.has_backend_error = false,
+                Event::Again { backend, .. } if event.is_user_limit() => {
+                    self.has_backend_error = false;
+                    self.record_session_limit(backend.map(|address| address.id()), context);
+                }
                 Event::Again { trouble, .. } => self.record_retry(*trouble, context),
                 _ => {}
             }

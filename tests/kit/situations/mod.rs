@@ -989,6 +989,28 @@ pub static SITUATIONS: &[Situation] = &[
             stage.incident = |moment| moment.reject(6, 6, true);
         },
     ),
+    fault(
+        "stuck processes fill the session limits",
+        Partly,
+        Cause::SessionLimit,
+        Backend(1),
+        |stage| {
+            stage.users.fate = |visit| (visit.backend != 1).then_some(Served);
+            stage.incident = |moment| moment.reach_limit(5, 5);
+        },
+    ),
+    harmless("one user at the session limit on many devices", |stage| {
+        stage.users.fate = |visit| (visit.backend != 1).then_some(Served);
+        stage.incident = |moment| moment.reach_limit(1, 20);
+    }),
+    harmless("one office at the session limit", |stage| {
+        stage.users.fate = |visit| (visit.backend != 1).then_some(Served);
+        stage.incident = |moment| moment.reach_limit(20, 1);
+    }),
+    harmless("session limits, while one proxy serves others", |stage| {
+        stage.users.fate = |visit| (visit.proxy == 0).then_some(Served);
+        stage.incident = |moment| moment.reach_limit(20, 20);
+    }),
     harmless("four users with old passwords on many devices", |stage| {
         stage.users.fate = |visit| (visit.backend != 1).then_some(Served);
         stage.incident = |moment| moment.reject(4, 20, true);

@@ -156,6 +156,17 @@ impl Moment<'_> {
 
     /// The second backend rejects one of the `users`, who share the `addresses`.
     pub fn reject(&self, users: u64, addresses: u64, are_known: bool) {
+        let (attempt, client) = self.next_client(users, addresses, are_known);
+        self.log.record_rejected_login(attempt, client, self.now);
+    }
+
+    /// One of the second backend's `users`, who share the `addresses`, has too many sessions.
+    pub fn reach_limit(&self, users: u64, addresses: u64) {
+        let (attempt, client) = self.next_client(users, addresses, true);
+        self.log.record_session_limit(attempt, client, self.now);
+    }
+
+    fn next_client(&self, users: u64, addresses: u64, are_known: bool) -> (Attempt, IpAddr) {
         let turn = self.second * 3 + self.proxy as u64;
         let client = IpAddr::from([203, 0, 113, 10 + (turn % addresses) as u8]);
         let attempt = Attempt {
@@ -166,7 +177,7 @@ impl Moment<'_> {
         self.log
             .clients
             .remember(attempt.user, if are_known { client } else { HOME });
-        self.log.record_rejected_login(attempt, client, self.now);
+        (attempt, client)
     }
 }
 

@@ -16,3 +16,4 @@ pub mod protocols;
 pub mod proxy_in_front;
 pub mod tags;
 pub mod user_names;
+pub mod verdict;
