@@ -10,6 +10,8 @@
 //! | `place` | finds the user's backend, confirms and claims it, and follows a move |
 //! | `backend` | the connection to that backend |
 //! | `queue_time` | how long it has waited in the proxy's queues |
+//! | `backend_time` | how long it has waited for its backend |
+//! | `stopwatch` | adds up such times |
 //! | `report` | the log, the metrics and the list of failures |
 //! | `outcome` | what the login adds to the verdict of the tier |
 //! | `password` | the turn at the password check, and the question to the auth service |
@@ -19,6 +21,7 @@
 
 mod backend;
 mod backend_queue;
+mod backend_time;
 mod client;
 mod drive;
 mod handshake;
@@ -29,5 +32,6 @@ mod queue_time;
 mod report;
 mod route;
 mod state;
+mod stopwatch;
 
 pub(crate) use state::{Login, LoginEnd};

@@ -34,7 +34,9 @@ impl Login {
         outcomes.record_login(attempt, self.client_ip(), context.now);
         let mailbox_logins = &context.placement.user_table().mailbox_logins;
         mailbox_logins.record(self.session.mailbox(), clock::real());
-        if self.without_move(took) > LONG_WAIT && !self.session.is_delay_provokable() {
+        if self.time_at_backend(took, context.now) > LONG_WAIT
+            && !self.session.is_delay_provokable()
+        {
             outcomes.record(attempt, UserOutcome::Failed(Fault::Slow), context.now);
         }
         let service = &self.client.service;
@@ -164,20 +166,24 @@ impl Login {
     pub(super) fn record_wait(&self, context: &mut SessionContext<'_>) {
         let session = &self.session;
         let waited = self.waited(context);
-        let hangs = waited > HUNG && !session.is_delay_provokable();
+        let hangs = |time| time > HUNG && !session.is_delay_provokable();
+        let at_backend = self.time_at_backend(waited, context.now);
+        let is_backend_slow = at_backend > LONG_WAIT;
         let fault = match &self.stalled {
             Some(_) if self.has_waited_for_move && waited <= LONG_WAIT => None,
             Some(stalled) => (context.placement.user_table().outcomes).fault_of(stalled.reason()),
             None if self.has_backend_error && !session.is_delay_provokable() => {
-                (waited > LONG_WAIT).then_some(Fault::BackendError)
+                is_backend_slow.then_some(Fault::BackendError)
             }
-            None if self.is_in_backend_queue() => (waited > LONG_WAIT).then_some(Fault::Slow),
+            None if self.is_in_backend_queue() => is_backend_slow.then_some(Fault::Slow),
             None if session.awaits_greeting() => {
-                (waited > LONG_WAIT).then_some(Fault::BackendUnreachable)
+                is_backend_slow.then_some(Fault::BackendUnreachable)
             }
-            None if session.is_at_backend() => hangs.then_some(Fault::BackendUnreachable),
+            None if session.is_at_backend() => {
+                hangs(at_backend).then_some(Fault::BackendUnreachable)
+            }
             None if session.is_at_auth() && !self.password.holds_request() => {
-                hangs.then_some(Fault::Auth)
+                hangs(waited).then_some(Fault::Auth)
             }
             None => None,
         };
@@ -186,17 +192,14 @@ impl Login {
         }
     }
 
+    /// The part of a login's time that an ordinary move does not explain. Planned maintenance must not page.
     fn waited(&self, context: &SessionContext<'_>) -> Duration {
         let asked = self.session.asked();
         let took = asked.map_or(Duration::ZERO, |asked| context.time().saturating_sub(asked));
-        self.without_move(took)
-    }
-
-    /// The part of a login's time that an ordinary move does not explain. Planned maintenance must not page.
-    fn without_move(&self, took: Duration) -> Duration {
-        match self.has_waited_for_move {
-            true => took.saturating_sub(GRACEFUL_MOVE),
-            false => took,
+        if self.has_waited_for_move {
+            took.saturating_sub(GRACEFUL_MOVE)
+        } else {
+            took
         }
     }
 

@@ -14,9 +14,10 @@ use homing_os::driver::Driver;
 use homing_tls::Stream;
 
 use super::backend_queue::BackendQueue;
+use super::backend_time::BackendTime;
 use super::handshake::{Handshake, before_handshake};
 use super::password::PasswordState;
-use super::queue_time::QueueTime;
+use super::stopwatch::Stopwatch;
 use crate::config::Service;
 use crate::limits::budget::Budget;
 use crate::metrics::waiting_logins::WaitingLoginGuard;
@@ -76,7 +77,9 @@ pub(crate) struct Login {
     /// When the login may ask a backend, among the logins of its user.
     pub(super) user_turn: Turn,
     pub(super) queue: BackendQueue,
-    pub(super) queue_time: QueueTime,
+    /// Runs while the login is in any queue, so that waits which overlap count once.
+    pub(super) queue_time: Stopwatch,
+    pub(super) backend_time: BackendTime,
     pub(super) undecided: Option<Undecided>,
     /// Lets a move find it, from the choice of a backend until it leaves that. `None` too if the user is not placed.
     pub(super) pending: Option<LoginGuard>,
@@ -128,7 +131,8 @@ impl Login {
             search: PlaceSearch::default(),
             user_turn: Turn::default(),
             queue: BackendQueue::default(),
-            queue_time: QueueTime::default(),
+            queue_time: Stopwatch::default(),
+            backend_time: BackendTime::default(),
             undecided: None,
             pending: None,
             entered: None,

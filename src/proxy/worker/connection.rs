@@ -77,7 +77,8 @@ impl Connection {
             return;
         };
         let Break(end) = handler(login, context) else {
-            return login.update_queue_time(context.now);
+            login.update_queue_time(context.now);
+            return login.update_backend_time(context.now);
         };
         if let Connection::Login(login) = replace(self, Connection::Closed) {
             self.end_login(*login, end, context);

@@ -5,10 +5,11 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use crate::process::limits::silent_clients::connect_from;
-use crate::process::rig::stage::{Stage, lone, order};
+use crate::process::rig::stage::{Stage, begin_order, lone, order};
 use homing_kit::imap_backend::OFFER;
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::{Site, wait_until};
+use homing_kit::tier::Tier;
 
 /// Waits until the status pages with this cause, and returns it.
 fn wait_for_page(site: &Site, cause: &str) -> String {
@@ -42,4 +43,39 @@ fn a_backend_whose_users_are_all_at_their_session_limit_pages() {
     let verdict = wait_for_page(&stage.homing.site, "session_limit");
     assert!(verdict.contains("whether its mount hangs"), "{verdict}");
     assert!(!verdict.contains("logins_rejected"), "{verdict}");
+}
+
+#[test]
+fn a_backend_is_blamed_for_its_own_delay_and_not_for_the_wait_after_a_restart() {
+    let mut tier = Tier::builder()
+        .proxies(3)
+        .imap_backends(1)
+        .set("director_fencing", "true")
+        .start();
+    tier.proxies[2].stop_and_start();
+    wait_until("the proxy serves", || {
+        tier.try_login(2, "ann").1.starts_with("a OK")
+    });
+    // New users wait for this change until the restarted proxy has run for 10 s.
+    let weight = ["backend", "weight", &tier.backend(0), "50"];
+    let command = begin_order(&tier.proxies[0].site, &weight);
+    let log_in_new_users = |prefix: &str| {
+        let begin = |number: usize| {
+            sleep(Duration::from_millis(200));
+            tier.begin_login(number % 3, &format!("{prefix}{number}"))
+        };
+        for mut client in Vec::from_iter((0..6).map(begin)) {
+            let line = client.line();
+            assert!(line.starts_with("a OK"), "{line}");
+        }
+    };
+    log_in_new_users("waiting");
+    assert!(command.join().unwrap().status.success());
+    let (_, verdict, _) = tier.run(0, &["status", "--check", "--json"]);
+    assert!(verdict.contains("\"answer\""), "{verdict}");
+    assert!(!verdict.contains(&tier.backend(0)), "{verdict}");
+
+    tier.backends[0].delay_logins(Duration::from_millis(5500));
+    log_in_new_users("delayed");
+    wait_for_page(&tier.proxies[0].site, "logins_slow");
 }
