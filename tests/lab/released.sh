@@ -4,15 +4,16 @@
 #   RELEASED          a directory with the release's programs, built already
 #   HOMING_TOO_OLD    the program of the release before it, built already. Today's program must refuse it
 #
-# First tests/lab/beside/: one ring of both and a Dovecot director, upgrades in both directions, and the refusals. Then an
-# upgrade of the package on fresh Debians under a real systemd. Needs root; takes a quarter of an hour, most of it for
-# building.
+# First tests/lab/beside/: one ring of both and a Dovecot director, upgrades in both directions, and the refusals. Then
+# an upgrade of the package on fresh Debians under a real systemd. Needs root; takes a quarter of an hour, most of it
+# for building.
 set -eu
 
 cd "$(dirname "$0")/../.."
 cargo=${CARGO:-cargo}
 commit=$(cat tests/golden/released/*/commit | git rev-list --stdin -1)
 name=$(grep -l "$commit" tests/golden/released/*/commit | cut -d / -f 4)
+# The release before that one. Each release moves these two on.
 too_old_name=1.3.0
 too_old_commit=825918275dda8a2d8258a72c1d3b89c805babb67
 version=$(git show "$commit:Cargo.toml" | sed -n 's/^version = "\(.*\)"$/\1/p')

@@ -7,7 +7,7 @@
 #
 #   EVENTS            for `days`, which runs only when it is named: some of the events of tests/lab/days
 #   STAGES            for `guide`, likewise: the stages of tests/lab/guide that lose a backend. `walk` is the first one
-#   HOMING_RELEASED   the last release's package: upgraded from under load, with sockets elsewhere than the package has them
+#   HOMING_RELEASED   the last release's package: upgraded from under load, with its sockets in another directory
 #
 # Each systemd runs in a control group and in namespaces of its own: processes, mounts, network with a loopback interface
 # alone. All of it ends with its first process, and nothing is written but below a directory in /tmp and the cache of
