@@ -239,7 +239,7 @@ test-kubernetes: ## the Helm chart and the compose file on a real Kubernetes; ne
 	$(if $(HOMING),,$(CARGO) build --workspace --bin homing)
 	HOMING=$(or $(HOMING),target/debug/homing) tests/lab/kubernetes/run.py $(ONLY)
 
-# Some of them: make test-platforms ONLY="5.10 16-cpus"
+# Some of them: make test-platforms ONLY="5.10 16-cpus 6.1-sleep"
 test-platforms: ## Linux 5.10, 6.1 and 6.12, arm64 and 16 CPUs, in guests; needs micromamba
 	sh tests/setup.sh
 	sh tests/lab/guests/setup.sh bullseye-amd64 bookworm-amd64 trixie-amd64 bookworm-arm64
@@ -289,11 +289,12 @@ bench-storm: ## storms of logins and of handshakes: a minute
 	python3 benches/storms.py $(if $(BESIDE),--beside "$(BESIDE)")
 
 # Any two builds: make bench-threads HOMING=PROGRAM BESIDE=PROGRAM. Write results.md: RECORD=1
-bench-threads: ## a mass login at 64 serving cores, and the threads that all others feed: two minutes
+# One part: ONLY=mass-login or ONLY=wake-ups
+bench-threads: ## a mass login at 64 serving cores, and the wake-ups for a lone one before Linux 6.15: four minutes
 	$(if $(HOMING),,$(DIST_BUILD) --bin homing)
 	$(LOAD_BUILD)
 	python3 benches/threads.py $(if $(HOMING),--homing "$(HOMING)") $(if $(BESIDE),--beside "$(BESIDE)") \
-	    $(if $(RECORD),--record)
+	    $(if $(ONLY),--only $(ONLY)) $(if $(RECORD),--record)
 
 # It fails if two threads take over 10 % more. With another program: make bench-loadgen LOADGEN=PROGRAM
 bench-loadgen: ## the generator's own CPU time for a login, with one thread and with two: three minutes

@@ -170,7 +170,8 @@ pub struct Listener {
     /// Connections since the watch began.
     pub accepted: u32,
     pub leaving: bool,
-    pub in_epoll: Interest,
+    /// A connection can end the thread's sleep in epoll.
+    pub is_in_epoll: bool,
 }
 
 #[test]

@@ -3,9 +3,10 @@
 
     tests/lab/guests/platforms.py [PLATFORM...]
 
-The platforms are 5.10, 6.1, 6.12, arm64 and 16-cpus. The proxy runs in a guest. Real Dovecots and the clients run on
-the host. HOMING and HOMING_ARM64 name the programs. They must be debug builds, since only those report what the sandbox
-refuses. Needs root, and tests/lab/guests/setup.sh.
+The platforms are 5.10, 6.1, 6.12, arm64 and 16-cpus. 6.1-sleep and 6.12-sleep only send lone connections to 16 sleeping
+threads. The proxy runs in a guest. Real Dovecots and the clients run on the host. HOMING and HOMING_ARM64 name the
+programs. They must be debug builds, since only those report what the sandbox refuses. Needs root, and
+tests/lab/guests/setup.sh.
 """
 
 import base64
@@ -22,7 +23,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
@@ -54,6 +55,9 @@ LISTENERS = "".join([
 ])
 LARGE = 20_000_000
 BURST = 3000
+SLEEPING_THREADS, LONE_CONNECTIONS = 16, 1000
+# Seconds: longer than a thread lingers in its ring, and longer than an emulator stalls.
+SLEEP, LONGEST_GREETING = 0.03, 2
 TLS = ssl._create_unverified_context()  # The proxy has its self-signed certificate.
 ALL_LAYERS = {"no_new_privs", "landlock", "seccomp", "io_uring"}
 
@@ -66,6 +70,8 @@ class Platform:
     # How `uname -rm` begins and ends.
     uname: tuple[str, str]
     layers: set[str]
+    # Only `check_lone_connections` runs.
+    is_for_sleep: bool = False
 
 
 PLATFORMS = {
@@ -75,6 +81,7 @@ PLATFORMS = {
     "arm64": Platform(Machine(System("bookworm", "arm64")), ("6.1.", "aarch64"), ALL_LAYERS),
     "16-cpus": Platform(Machine(System("trixie"), cpus=16), ("6.12.", "x86_64"), ALL_LAYERS),
 }
+PLATFORMS |= {f"{name}-sleep": replace(PLATFORMS[name], is_for_sleep=True) for name in ("6.1", "6.12")}
 
 
 def start_dovecot(directory: Path) -> None:
@@ -177,6 +184,44 @@ def check_wake_up(user: str) -> None:
     assert asleep < 10 * awake, "a line does not wake an idle thread"
 
 
+def check_lone_connections(proxy: Proxy) -> None:
+    """A connection whose wake-up is lost waits for an unrelated event, and none comes for seconds."""
+    threads = f"/proc/{proxy.main_process()}/task"
+    assert f"mail-{SLEEPING_THREADS - 1}" in proxy.guest.run(f"cat {threads}/*/comm").split()
+
+    def sleeps() -> tuple[int, float]:
+        """How often the mail threads have gone to sleep, and when that was read."""
+        shown = proxy.guest.run(f"cat {threads}/*/status")
+        counts = re.findall(r"^Name:\s+mail-\d+$.*?^voluntary_ctxt_switches:\s+(\d+)", shown, re.MULTILINE | re.DOTALL)
+        assert len(counts) == SLEEPING_THREADS, shown
+        return sum(map(int, counts)), time.monotonic()
+
+    def greeting_after(pause: float) -> float:
+        time.sleep(pause)
+        began = time.monotonic()
+        with socket.create_connection((GUEST, 143), LONGEST_GREETING) as client:
+            assert client.recv(1000).startswith(b"* OK")
+            return time.monotonic() - began
+
+    # An emulator translates code at its first use.
+    log_in("first@example.org", "none").logout()
+    awake = statistics.median(greeting_after(0) for _ in range(50))
+    time.sleep(2)
+    first, idle_since = sleeps()
+    time.sleep(5)
+    second, busy_since = sleeps()
+    # The pauses differ, so that connections also meet a thread that is about to sleep.
+    times = sorted(greeting_after(SLEEP * (1 + turn % 10) / 5) for turn in range(LONE_CONNECTIONS))
+    third, end = sleeps()
+    each = (third - second - (second - first) * (end - busy_since) / (busy_since - idle_since)) / LONE_CONNECTIONS
+    median = statistics.median(times)
+    print(f"{LONE_CONNECTIONS} lone connections are greeted after {median * 1000:.1f} ms, and the slowest after "
+          f"{times[-1] * 1000:.0f} ms; without a pause it takes {awake * 1000:.1f} ms. Each takes {each:.1f} wake-ups "
+          f"of {SLEEPING_THREADS} threads", flush=True)
+    assert median < 10 * awake, "a connection does not wake a sleeping thread at once"
+    assert each <= 12, "a connection wakes more than one thread"
+
+
 def check_upgrade(user: str, proxy: Proxy) -> None:
     sessions = [log_in(user, tls) for tls in ("implicit", "starttls", "none")]
     proxy.upgrade()
@@ -245,10 +290,15 @@ def check(name: str, directory: Path) -> None:
     with Guest(platform.machine, [PROGRAMS[platform.machine.system.architecture]], directory / name) as guest:
         guest.write("/tmp/doveadm-password", "secret")
         proxy = Proxy(guest)
-        proxy.configure(SETTINGS + LISTENERS)
+        cores = f"cores = {SLEEPING_THREADS}" if platform.is_for_sleep else ""
+        proxy.configure(cores + SETTINGS + LISTENERS)
         proxy.start()
         try:
             check_promises(platform, proxy)
+            if platform.is_for_sleep:
+                check_lone_connections(proxy)
+                assert not proxy.refusals(), proxy.refusals()
+                return
             check_iowait(user, proxy)
             check_protocols(user, directory)
             check_wake_up(user)

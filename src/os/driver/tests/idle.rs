@@ -1,6 +1,7 @@
 //! A thread that has slept for a while.
 
 use std::os::unix::net::UnixStream;
+use std::sync::{Arc, mpsc};
 use std::thread;
 
 use super::*;
@@ -70,6 +71,135 @@ fn a_client_that_connects_ends_the_sleep() {
             assert!(matches!(event, Event::Accepted(3, _)), "{event:?}");
         }
     });
+}
+
+/// Threads with the sleep of older kernels, which share a listener.
+struct Sleepers {
+    address: SocketAddr,
+    wakes: Vec<Arc<Wake>>,
+    accepted: mpsc::Receiver<OwnedFd>,
+    threads: Vec<thread::JoinHandle<usize>>,
+}
+
+impl Sleepers {
+    /// Each thread calls `prepare` with its number after its first sleep. The threads begin to listen in that order.
+    fn start(count: usize, prepare: fn(usize, &mut dyn Driver)) -> Sleepers {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        listener.set_nonblocking(true).unwrap();
+        let (sender, accepted) = mpsc::channel();
+        let (ready, is_ready) = mpsc::channel();
+        let wakes = Vec::from_iter((0..count).map(|_| Arc::new(Wake::new().unwrap())));
+        let threads = wakes.iter().enumerate().map(|(number, wake)| {
+            let mut io = with_idle_sleep(wake.as_fd()).unwrap();
+            io.listen(0, listener.try_clone().unwrap().into());
+            let (sender, ready) = (sender.clone(), ready.clone());
+            let thread = thread::spawn(move || {
+                for _ in 0..2 {
+                    io.wait(PAUSE / 5).unwrap();
+                }
+                prepare(number, &mut *io);
+                io.wait(Duration::ZERO).unwrap();
+                ready.send(()).unwrap();
+                accept_until_woken(&mut *io, &sender)
+            });
+            is_ready.recv().unwrap();
+            thread
+        });
+        Sleepers {
+            address: listener.local_addr().unwrap(),
+            threads: threads.collect(),
+            wakes,
+            accepted,
+        }
+    }
+
+    /// Makes `count` connections at once, and waits until all are accepted.
+    fn connect(&self, count: usize) {
+        let clients = Vec::from_iter((0..count).map(|_| TcpStream::connect(self.address).unwrap()));
+        for _ in &clients {
+            let accepted = self.accepted.recv_timeout(LONGEST / 2);
+            accepted.expect("a connection has woken no thread that accepts");
+        }
+    }
+
+    /// Returns how many waits the threads have finished.
+    fn stop(self) -> usize {
+        self.wakes.iter().for_each(|wake| wake.wake());
+        let waits = self
+            .threads
+            .into_iter()
+            .map(|thread| thread.join().unwrap());
+        waits.sum()
+    }
+}
+
+/// Returns the number of waits.
+fn accept_until_woken(io: &mut dyn Driver, accepted: &mpsc::Sender<OwnedFd>) -> usize {
+    let waits = (0..100_000).find(|_| {
+        while let Some(event) = io.next() {
+            match event {
+                Event::Accepted(_, fd) => accepted.send(fd).unwrap(),
+                Event::Woken => return true,
+                _ => {}
+            }
+        }
+        io.wait(LONGEST).unwrap();
+        false
+    });
+    waits.expect("the thread spins")
+}
+
+#[test]
+fn a_connection_wakes_one_of_many_sleeping_threads() {
+    // Enough for a thread to pass its turn on.
+    const CONNECTIONS: usize = ACCEPTS_IN_TURN as usize + 8;
+    const THREADS: usize = 8;
+    if io_uring_is_refused() {
+        return;
+    }
+    let sleepers = Sleepers::start(THREADS, |_, _| {});
+    for _ in 0..CONNECTIONS {
+        thread::sleep(PAUSE / 5);
+        sleepers.connect(1);
+    }
+    let waits = sleepers.stop();
+    assert!(waits <= 4 * (CONNECTIONS + THREADS), "{waits}");
+}
+
+#[test]
+fn sleeping_threads_accept_bursts_and_connections_at_any_moment() {
+    if io_uring_is_refused() {
+        return;
+    }
+    for threads in [1, 3] {
+        let sleepers = Sleepers::start(threads, |_, _| {});
+        // Some come just when a thread goes to sleep.
+        for pause in (3000..6000).step_by(100) {
+            thread::sleep(Duration::from_micros(pause));
+            sleepers.connect(1);
+        }
+        thread::sleep(PAUSE);
+        sleepers.connect(3 * ACCEPTS_IN_TURN as usize);
+        sleepers.stop();
+    }
+}
+
+#[test]
+fn a_sleeping_thread_that_does_not_accept_takes_no_wake_up() {
+    if io_uring_is_refused() {
+        return;
+    }
+    let sleepers = Sleepers::start(4, |number, io| match number {
+        0 => io.unlisten(0),
+        1 => io.accept(false),
+        2 => io.pause(),
+        _ => {}
+    });
+    for _ in 0..3 {
+        thread::sleep(PAUSE);
+        sleepers.connect(1);
+    }
+    sleepers.stop();
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Accepts connections from listeners.
 
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd};
 
 use io_uring::opcode;
 use io_uring::types::{CancelBuilder, Fd};
@@ -8,6 +9,7 @@ use io_uring::types::{CancelBuilder, Fd};
 use super::super::{ACCEPTS_IN_TURN, Event, REFUSED_PAUSE, refuses};
 use super::{Operation, UringDriver, outcome};
 use crate::clock;
+use crate::io::accept;
 
 impl UringDriver {
     pub(super) fn accept_from(&mut self, number: usize) {
@@ -18,6 +20,9 @@ impl UringDriver {
             return;
         }
         (listener.watched, listener.accepted) = (true, 0);
+        if let Some(idle_sleep) = &self.idle_sleep {
+            idle_sleep.add_listener(number, listener);
+        }
         let entry = opcode::AcceptMulti::new(Fd(listener.fd.as_raw_fd()))
             .flags(libc::SOCK_NONBLOCK | libc::SOCK_CLOEXEC)
             .build();
@@ -27,6 +32,9 @@ impl UringDriver {
     pub(super) fn accepted(&mut self, number: usize, result: i32, more: bool) -> Option<Event> {
         let listener = self.listeners.get_mut(&number)?;
         listener.watched = more;
+        if !more && let Some(idle_sleep) = &self.idle_sleep {
+            idle_sleep.remove_listener(listener);
+        }
         listener.accepted = listener.accepted.wrapping_add(1);
         let has_had_its_turn = more && listener.accepted == ACCEPTS_IN_TURN;
         let leaves = listener.leaving && !more;
@@ -36,10 +44,7 @@ impl UringDriver {
                 let fd = unsafe { OwnedFd::from_raw_fd(result) };
                 Some(Event::Accepted(number, fd))
             }
-            Err(error) if refuses(&error) => {
-                self.full = Some(clock::mono().after(REFUSED_PAUSE));
-                Some(Event::Refused(error))
-            }
+            Err(error) if refuses(&error) => Some(self.refused(error)),
             // Somebody who has gone again, or the end of the watch.
             Err(_) => None,
         };
@@ -53,6 +58,35 @@ impl UringDriver {
             self.cancel_accept(number);
         }
         event
+    }
+
+    /// Accepts the connections that have woken the thread in epoll, of which no ring knows. Those that it leaves go to
+    /// the ring's next accept, which begins with a try.
+    pub(super) fn accept_waiting(&mut self, number: usize) {
+        let Some(listener) = self.listeners.get_mut(&number) else {
+            return;
+        };
+        while listener.accepted < ACCEPTS_IN_TURN {
+            match accept(listener.fd.as_fd()) {
+                Ok(fd) => self.pending.push_back(Event::Accepted(number, fd)),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
+                Err(error) if refuses(&error) => {
+                    let event = self.refused(error);
+                    self.pending.push_back(event);
+                    break;
+                }
+                // Somebody who has gone again.
+                Err(_) => {}
+            }
+            listener.accepted += 1;
+        }
+        self.cancel_accept(number);
+    }
+
+    /// Begins the pause in which no accept is renewed.
+    fn refused(&mut self, error: io::Error) -> Event {
+        self.full = Some(clock::mono().after(REFUSED_PAUSE));
+        Event::Refused(error)
     }
 
     pub(super) fn cancel_accept(&mut self, number: usize) {

@@ -386,7 +386,7 @@ impl Driver for UringDriver {
             watched: false,
             accepted: 0,
             leaving: false,
-            in_epoll: Interest::Nothing,
+            is_in_epoll: false,
         };
         self.listeners.insert(number, listener);
         if self.full.is_none() {

@@ -6,6 +6,12 @@
 //!
 //! The ring cannot wake the thread. A poll of its descriptor misses deferred work, and stable kernels delay the signal
 //! on its eventfd by an RCU grace period. Linux 6.12.117 even gives that signal only once.
+//!
+//! All threads share a listener, and a connection must wake only one. The kernel walks the listener's exclusive waiters
+//! in the order of their arrival, and stops at the first ring, or at the first epoll in which a thread sleeps. An epoll
+//! that it passes keeps the event. So a thread adds a listener to epoll just before its ring begins to accept, and
+//! removes it when the ring stops. The kernel then never stops at the ring of a sleeping thread. Where it stops at an
+//! epoll, no ring learns of the connection, and the woken thread accepts it by a system call.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -16,7 +22,7 @@ use nix::errno::Errno;
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
 use slab::Slab;
 
-use super::{Interest, Operation, Sending, Slot, Sock, UringDriver};
+use super::{Interest, Listener, Operation, Sending, Slot, Sock, UringDriver};
 
 /// Longer than a backend takes for a usual command, so that a thread with work makes no further system call.
 const LINGER: Duration = Duration::from_millis(4);
@@ -28,11 +34,14 @@ const BUSY_WAITS: u32 = 64;
 const MOST_ADDED: usize = 1024;
 /// Events that are read in one turn.
 const MOST_EVENTS: usize = 256;
+/// The data of a listener's event has this bit, and the listener's number. That of all other events is 0.
+const LISTENER: u64 = 1 << 63;
 const WORD_BITS: usize = u64::BITS as usize;
 
 /// Where an idle thread sleeps, on a kernel that cannot wait in io_uring without iowait.
 pub(super) struct IdleSleep {
-    /// Entries are edge-triggered, and never removed. One that outlives its descriptor only causes needless wake-ups.
+    /// Entries are edge-triggered. Only those of listeners are removed: another one that outlives its descriptor only
+    /// causes needless wake-ups.
     epoll: Epoll,
     /// A bit for each socket that has begun an operation since the last sleep.
     used: Vec<u64>,
@@ -63,6 +72,23 @@ impl IdleSleep {
                 self.used.resize(at / WORD_BITS + 1, 0);
             }
             self.used[at / WORD_BITS] |= 1 << (at % WORD_BITS);
+        }
+    }
+
+    /// Call it before the ring gets the accept of a listener. After a failure the thread does not sleep in epoll until
+    /// that accept has ended, since a later entry would wait behind the ring.
+    pub fn add_listener(&self, number: usize, listener: &mut Listener) {
+        let flags = EpollFlags::EPOLLIN | EpollFlags::EPOLLET | EpollFlags::EPOLLEXCLUSIVE;
+        let event = EpollEvent::new(flags, LISTENER | number as u64);
+        listener.is_in_epoll = self.epoll.add(&listener.fd, event).is_ok();
+    }
+
+    /// Call it when the ring's accept has ended. The entry would take wake-ups from threads that still accept, also in
+    /// other processes, and closing the descriptor does not remove it.
+    pub fn remove_listener(&self, listener: &mut Listener) {
+        if std::mem::take(&mut listener.is_in_epoll) {
+            // Only a missing entry fails.
+            let _ = self.epoll.delete(&listener.fd);
         }
     }
 
@@ -104,11 +130,20 @@ impl IdleSleep {
     }
 
     /// After an event or an interruption the thread lingers again: epoll may learn of an event before the ring does.
-    fn sleep(&mut self, longest: Duration) {
+    ///
+    /// Returns the listeners that have a connection. One that has ended the sleep is always among them, since its event
+    /// is the first.
+    fn sleep(&mut self, longest: Duration) -> Vec<usize> {
         let millis = longest.as_micros().div_ceil(1000);
         let timeout = EpollTimeout::try_from(millis).unwrap_or(EpollTimeout::MAX);
         let events = &mut [EpollEvent::empty(); MOST_EVENTS];
-        self.is_idle = self.epoll.wait(events, timeout) == Ok(0);
+        let count = self.epoll.wait(events, timeout);
+        self.is_idle = count == Ok(0);
+        events[..count.unwrap_or(0)]
+            .iter()
+            .filter(|event| event.data() & LISTENER != 0)
+            .map(|event| (event.data() & !LISTENER) as usize)
+            .collect()
     }
 
     /// Counts a wait in the ring, and returns its timeout.
@@ -137,7 +172,9 @@ impl UringDriver {
         };
         if idle_sleep.is_idle {
             // The ring is left to the next turn. After a stall, the owner must check its lease before a send goes on.
-            idle_sleep.sleep(longest);
+            for number in idle_sleep.sleep(longest) {
+                self.accept_waiting(number);
+            }
             return Ok(());
         }
         let linger = idle_sleep.next_linger();
@@ -153,9 +190,8 @@ impl UringDriver {
         let Some(sleep) = &mut self.idle_sleep else {
             return;
         };
-        let mut listeners = self.listeners.values_mut();
-        let has_listeners =
-            listeners.all(|it| (sleep.watch(&it.fd, &mut it.in_epoll, Interest::Input)).is_ok());
+        let mut listeners = self.listeners.values();
+        let has_listeners = listeners.all(|listener| listener.is_in_epoll || !listener.watched);
         sleep.is_idle = has_listeners && sleep.watch_used(&mut self.slots);
         sleep.waits = 0;
     }
