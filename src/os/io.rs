@@ -40,14 +40,19 @@ pub(crate) fn try_receive(fd: BorrowedFd<'_>, buffer: &mut [u8]) -> io::Result<R
     read_with(|| recv(fd, &mut *buffer, RecvFlags::DONTWAIT).map(|(count, _)| count))
 }
 
-/// Bytes that were sent on a TCP connection, and that its peer has not confirmed. 0 for other sockets.
+/// Bytes that were sent on a TCP connection, and that its peer has not confirmed. 0 if the kernel does not say.
 pub fn unconfirmed(fd: BorrowedFd<'_>) -> usize {
+    send_queue(fd).unwrap_or(0)
+}
+
+/// The size of a socket's send queue. That of a Unix socket is 0 only when the peer has read everything.
+pub(crate) fn send_queue(fd: BorrowedFd<'_>) -> Option<usize> {
     // SAFETY: this request (SIOCOUTQ by another name) writes one int.
     let count = unsafe {
         let request = rustix::ioctl::Getter::<{ libc::TIOCOUTQ as _ }, libc::c_int>::new();
         rustix::ioctl::ioctl(fd, request)
     };
-    count.map_or(0, |count| usize::try_from(count).unwrap_or(0))
+    usize::try_from(count.ok()?).ok()
 }
 
 /// Bytes that have come on a socket, and that nobody has read.

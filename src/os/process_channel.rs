@@ -12,7 +12,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use super::descriptors;
 use crate::clock;
-use crate::io::wait;
+use crate::io::{send_queue, wait};
 use homing_wire::time::Mono;
 use homing_wire::upgrade::{Fault, HEAD, Head, Kind, MAX_DESCRIPTORS, check_hello, hello};
 
@@ -155,6 +155,11 @@ impl Channel {
             }
         }
         Ok(())
+    }
+
+    /// Whether the other process has read all that was sent. False if the kernel does not say.
+    pub fn is_all_received(&self) -> bool {
+        send_queue(self.socket.as_fd()) == Some(0)
     }
 
     /// The next frame.
@@ -333,6 +338,19 @@ mod tests {
         assert_eq!(new.expect(Kind::State).unwrap().payload.len(), 3 << 20);
         sender.join().unwrap();
         assert!(matches!(new.receive(), Err(ChannelError::Ended)));
+    }
+
+    #[test]
+    fn the_sender_sees_when_its_last_frame_is_received() {
+        let (mut old, mut new) = pair();
+        for _ in 0..2 {
+            old.send(Kind::State, b"state", &[]).unwrap();
+        }
+        for _ in 0..2 {
+            assert!(!old.is_all_received());
+            new.expect(Kind::State).unwrap();
+        }
+        assert!(old.is_all_received());
     }
 
     #[test]

@@ -19,6 +19,7 @@ mod old_process;
 use std::time::Duration;
 
 use homing_os::sandbox;
+use nix::sys::signal::{Signal, raise};
 
 pub(crate) use new_process::PredecessorSessions;
 pub use old_process::SessionTransfer;
@@ -31,7 +32,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 const LIMIT: Duration = Duration::from_secs(20);
 
 /// In test builds the process dies here for the n-th time, if `HOMING_CRASH_AT` is `STEP N FILE` and this process is the
-/// one that removes the file. No other thread passes the step meanwhile.
+/// one that removes the file. No other thread passes the step meanwhile. With `HOMING_CRASH_HANGS` it stops instead.
 pub(crate) fn crash_point(step: &str) {
     static PASSED: parking_lot::Mutex<usize> = parking_lot::Mutex::new(0);
     if cfg!(debug_assertions)
@@ -44,7 +45,12 @@ pub(crate) fn crash_point(step: &str) {
         let file = file.to_owned();
         let remove = move || std::fs::remove_file(file).is_ok();
         if count.parse() == Ok(*passed) && sandbox::run_unconfined(remove).unwrap_or(false) {
-            let _ = nix::sys::signal::raise(nix::sys::signal::SIGKILL);
+            let hangs = std::env::var_os("HOMING_CRASH_HANGS").is_some();
+            let _ = raise(if hangs {
+                Signal::SIGSTOP
+            } else {
+                Signal::SIGKILL
+            });
         }
     }
 }

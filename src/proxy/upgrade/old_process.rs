@@ -1,6 +1,7 @@
 //! The old process's side. It has left the ring, so the new one renews its permit and decides where users live.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 use std::os::fd::AsFd;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -31,6 +32,16 @@ pub(super) const AT_ONCE: usize = 1000;
 /// Another one can still save the sessions then.
 const LEASE_MARGIN: u64 = 3 * Mono::SECOND;
 
+/// Threads that move their sessions at a time. That many keep the socket busy while each packs a portion or waits for
+/// its adoption. With more, the sessions of packed portions would only stand still for longer.
+const MOVING_THREADS: usize = 4;
+
+/// The sessions that a mail thread has taken out of its table, and that are still this process's.
+struct PackedPortion {
+    thread: usize,
+    parcels: Vec<Parcel>,
+}
+
 type OpenQuestion = (Asker, MailboxQuestion, Option<Arc<LiveSession>>);
 
 /// The mail clients of a process that another one has taken over from. If that dies, a third one can take its place.
@@ -39,7 +50,11 @@ pub struct SessionTransfer {
     user_table: Arc<UserTable>,
     /// Mail threads that still have sessions from before the upgrade.
     full_threads: usize,
-    /// Threads that may send no portion now, and since when: their last one is on its way, or the list is.
+    /// Those of them that wait for their turn to move sessions.
+    unstarted_threads: Range<usize>,
+    /// Portions that wait until the new process has received the last one.
+    packed: VecDeque<PackedPortion>,
+    /// Threads whose last portion is sent and not adopted, and since when.
     portions: BTreeMap<usize, Mono>,
     questions: BTreeMap<u64, OpenQuestion>,
     last_question: u64,
@@ -64,7 +79,9 @@ impl SessionTransfer {
             full_threads,
             link: link.clone(),
             user_table: Arc::clone(user_table),
-            portions: (0..full_threads).map(|it| (it, Mono(0))).collect(),
+            unstarted_threads: 0..full_threads,
+            packed: VecDeque::new(),
+            portions: BTreeMap::new(),
             questions: BTreeMap::new(),
             last_question: 0,
             waiting: VecDeque::new(),
@@ -97,15 +114,25 @@ impl SessionTransfer {
         for thread in std::mem::take(&mut self.portions).into_keys() {
             self.link.send_to(thread, ThreadCommand::Departed);
         }
+        self.start_threads();
         self.heard = clock::mono();
         self.next_look = self.heard.after(LOOK);
         Ok(())
     }
 
+    /// Lets further threads move their sessions, up to [`MOVING_THREADS`] at a time.
+    fn start_threads(&mut self) {
+        while self.full_threads - self.unstarted_threads.len() < MOVING_THREADS
+            && let Some(thread) = self.unstarted_threads.next()
+        {
+            self.link.send_to(thread, ThreadCommand::Departed);
+        }
+    }
+
     /// How many sessions have moved, once all have that were there at the upgrade and can.
     pub fn moved(&self) -> Option<usize> {
-        (self.full_threads == 0 && self.portions.is_empty() && self.waiting.is_empty())
-            .then_some(self.moved)
+        let is_all_sent = self.packed.is_empty() && self.waiting.is_empty();
+        (self.full_threads == 0 && is_all_sent && self.portions.is_empty()).then_some(self.moved)
     }
 
     /// Tells the new process that systemd knows it as the main process now.
@@ -123,7 +150,7 @@ impl SessionTransfer {
     /// The new process is gone or hangs: nobody can have the sessions ended any more.
     pub fn turn(&mut self, channel: &mut Channel) -> Result<(), ChannelError> {
         let succession = Arc::clone(&self.link.succession);
-        if !channel.has_more(Duration::ZERO)? {
+        if !self.may_send_portion(channel) && !channel.has_more(Duration::ZERO)? {
             channel.wait_beside(succession.successor().map(AsFd::as_fd), PAUSE)?;
         }
         self.listen(channel)?;
@@ -136,15 +163,19 @@ impl SessionTransfer {
         while let Some(message) = self.waiting.pop_front() {
             match message {
                 Outgoing::Portion(thread, parcels) => {
-                    self.send_portion(channel, thread, parcels)?
+                    self.packed.push_back(PackedPortion { thread, parcels })
                 }
                 Outgoing::Question(asker, question, live) => {
                     self.ask(channel, (asker, question, live))?
                 }
-                Outgoing::Emptied => self.full_threads -= 1,
+                Outgoing::Emptied => {
+                    self.full_threads -= 1;
+                    self.start_threads();
+                }
             }
             self.listen(channel)?;
         }
+        self.send_packed(channel)?;
         let now = clock::mono();
         let (permit, is_late) = (&self.user_table.permit, |&at| {
             now.since(at) > clock::nanos(LIMIT)
@@ -259,13 +290,30 @@ impl SessionTransfer {
         Ok(())
     }
 
+    /// Whether a portion waits, and the new process has received the last one. A portion in the socket is lost with a
+    /// process that hangs, while a packed one waits for the next process.
+    ///
+    /// No event tells that the socket is empty, but the adoption of the last portion brings another turn.
+    fn may_send_portion(&self, channel: &Channel) -> bool {
+        !self.packed.is_empty() && (self.portions.is_empty() || channel.is_all_received())
+    }
+
+    fn send_packed(&mut self, channel: &mut Channel) -> Result<(), ChannelError> {
+        while self.may_send_portion(channel)
+            && let Some(portion) = self.packed.pop_front()
+        {
+            self.send_portion(channel, portion)?;
+            self.listen(channel)?;
+        }
+        Ok(())
+    }
+
     /// Once the frame is whole, this process never touches these sessions again. Nobody uses a part of a frame, so after a
     /// failure they wait for the next process.
     fn send_portion(
         &mut self,
         channel: &mut Channel,
-        thread: usize,
-        parcels: Vec<Parcel>,
+        PackedPortion { thread, parcels }: PackedPortion,
     ) -> Result<(), ChannelError> {
         let live = Vec::from_iter(parcels.iter().map(|it| it.entered.share()));
         let sessions = parcels
@@ -278,7 +326,7 @@ impl SessionTransfer {
         let sockets = Vec::from_iter(parcels.iter().flat_map(|it| &it.sockets).map(AsFd::as_fd));
         let sent = self.announce(channel, &live);
         if let Err(error) = sent.and_then(|()| channel.send(Kind::Moved, &portion, &sockets)) {
-            self.waiting.push_front(Outgoing::Portion(thread, parcels));
+            self.packed.push_front(PackedPortion { thread, parcels });
             return Err(error);
         }
         super::crash_point("sent");

@@ -24,7 +24,7 @@ pub(super) struct Departures {
     late: Vec<usize>,
     /// The portion whose sockets the driver is giving up.
     detaching: Vec<Departing>,
-    /// The new process does not know all sessions yet, or has not adopted the last portion.
+    /// The thread's turn has not come yet, or the new process has not adopted the last portion.
     is_waiting: bool,
     /// [`Outgoing::Emptied`] was sent.
     is_emptied: bool,

@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::thread;
 
 use homing_kit::nonce_ledger::{self, NonceLedger};
-use nix::sys::signal::Signal;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 
 use crate::process::rig::busy_sessions::{MESSAGE, Seen, Session, start_backend};
 use crate::process::rig::stage::http;
@@ -15,7 +16,7 @@ use homing_kit::e2e::{self, backend_address};
 use homing_kit::imap_backend::Backend;
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::line::Line;
-use homing_kit::standalone::wait_until;
+use homing_kit::standalone::{wait_for, wait_until};
 use homing_kit::tier::{IMAP_BACKEND_PORT, IMAP_PORT, Tier};
 
 const USERS: usize = 20;
@@ -249,6 +250,58 @@ fn if_the_new_process_dies_the_sessions_that_it_lacks_go_on() {
         let lost = 240 - survivors_of(crash, false);
         assert!(lost <= most_lost, "{crash}: {lost}");
     }
+}
+
+/// The new process stops when it has received its first portion. A portion has the sessions of one thread.
+#[test]
+fn a_new_process_that_hangs_loses_one_portion_beyond_those_that_it_has_received() {
+    const CORES: usize = 12;
+    const SESSIONS_OF_CORE: usize = 20;
+    let seen = Arc::default();
+    let backend = |site: &e2e::Site, number| {
+        let address = (backend_address(site, number), IMAP_BACKEND_PORT);
+        start_backend(address.into(), None, &seen);
+    };
+    let mut tier = Tier::builder()
+        .backends(2, backend)
+        .imap()
+        .set("cores", &CORES.to_string())
+        .set("log_level", "\"info\"")
+        .set("mail_unlimited_networks", "\"127.0.0.0/8\"")
+        .start_with(|site, _| {
+            let (mut command, file) = (site.command(), site.path("crash"));
+            std::fs::write(&file, "").unwrap();
+            command.env("HOMING_CRASH_AT", format!("received 1 {}", file.display()));
+            command.env("HOMING_CRASH_HANGS", "1");
+            Line::begin(site, command)
+        });
+    let log_in = |number| Session::log_in(tier.imap(0), false, &format!("user{number}"));
+    let mut sessions = Vec::from_iter((0..CORES * SESSIONS_OF_CORE).map(log_in));
+    let line = &mut tier.proxies[0];
+    line.signal(Signal::SIGUSR2);
+    let hung = wait_for("the new process hangs", || stopped_child(line.main()));
+    // The old process sends what it may. It would kill the new one after 20 s.
+    thread::sleep(std::time::Duration::from_millis(500));
+    kill(hung, Signal::SIGKILL).unwrap();
+    let old = line.follow_log(" mail session");
+    line.wait_end(old);
+    sessions.retain_mut(Session::chat);
+    let lost = CORES * SESSIONS_OF_CORE - sessions.len();
+    // The threads' shares differ by a few sessions.
+    assert!((1..=2 * (SESSIONS_OF_CORE + 5)).contains(&lost), "{lost}");
+}
+
+/// A child of any thread of this process that a signal has stopped.
+fn stopped_child(parent: u32) -> Option<Pid> {
+    let tasks = std::fs::read_dir(format!("/proc/{parent}/task")).unwrap();
+    let children = |task: std::fs::DirEntry| std::fs::read_to_string(task.path().join("children"));
+    let lists = Vec::from_iter(tasks.flatten().flat_map(children));
+    let is_stopped = |pid: &&str| {
+        let status = std::fs::read_to_string(format!("/proc/{pid}/status"));
+        status.is_ok_and(|status| status.contains("State:\tT"))
+    };
+    let mut all = lists.iter().flat_map(|list| list.split_whitespace());
+    Some(Pid::from_raw(all.find(is_stopped)?.parse().unwrap()))
 }
 
 #[test]
