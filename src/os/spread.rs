@@ -23,6 +23,11 @@ impl Load {
         self.connections.store(connections, Ordering::Relaxed);
     }
 
+    /// Records one more connection, until the next [`Load::set`].
+    pub fn add_one(&self) {
+        self.connections.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// One is sent there.
     pub fn send(&self) {
         self.arriving.fetch_add(1, Ordering::Relaxed);

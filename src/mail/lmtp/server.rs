@@ -1,7 +1,7 @@
 //! The commands of an LMTP client. Pipelined recipients are looked up at the same time; any other command waits for the
 //! answers before it.
 
-use std::mem::take;
+use std::mem::{replace, take};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,12 +17,14 @@ use crate::forwarded::{Forwarded, Heard, hear_xclient};
 use crate::input::Input;
 use crate::log::Level;
 use crate::outbound::Word;
-use crate::routed::{Action, Context, Dialogue, Event, Outcome, Peer, Reading};
+use crate::routed::{Action, Context, Dialogue, Event, Outcome, Peer, Reading, RecipientRoom};
 use crate::submission::front::plain;
 use crate::text::{begins, split_word};
 
 /// Answers that may be owed before the next RCPT waits.
 const MAX_PIPELINED: usize = 256;
+/// The recipients of one message that a server must accept (RFC 5321, section 4.5.3.1.8).
+const ASSURED_RECIPIENTS: usize = 100;
 /// How many proxies may follow, as in Dovecot.
 const TTL: u8 = 5;
 /// Bad commands in a row, as in Dovecot.
@@ -85,6 +87,7 @@ pub struct Lmtp {
     /// The client sends no more.
     has_finished: bool,
     is_retiring: bool,
+    has_logged_shortage: bool,
 }
 
 impl Lmtp {
@@ -108,6 +111,7 @@ impl Lmtp {
             active: Duration::ZERO,
             has_finished: false,
             is_retiring: false,
+            has_logged_shortage: false,
         }
     }
 
@@ -467,6 +471,12 @@ impl Lmtp {
             self.replies.say(format!("552 5.3.4 {TOO_LARGE}"), context);
             return Ok(());
         }
+        if context.recipient_room == RecipientRoom::Exhausted {
+            self.replies
+                .say("452 4.3.1 Insufficient system resources", context);
+            self.log_shortage(context);
+            return Ok(());
+        }
         self.count += 1;
         let id = match self.count {
             1 => context.origin.session.to_string(),
@@ -485,6 +495,12 @@ impl Lmtp {
             _ if self.incoming.is_some() => "503 5.5.0 RCPT not permitted after BDAT",
             Err(error) => return Err(error.into()),
             _ if self.recipients() >= self.policy.max_recipients => "452 4.5.3 Too many recipients",
+            _ if self.recipients() >= ASSURED_RECIPIENTS
+                && context.recipient_room != RecipientRoom::Ample =>
+            {
+                self.log_shortage(context);
+                "452 4.5.3 Too many recipients for the free memory"
+            }
             _ if self.is_retiring => "451 4.3.2 Server shutting down",
             _ if context.origin.ttl == 0 => {
                 let words = "proxies appear to be looping (TTL=0); check lmtp_backend_port";
@@ -498,6 +514,14 @@ impl Lmtp {
         };
         self.replies.say(refusal, context);
         Ok(())
+    }
+
+    /// Logs once for the connection that recipients are deferred: one message may have thousands.
+    fn log_shortage(&mut self, context: &mut Context) {
+        if !replace(&mut self.has_logged_shortage, true) {
+            let words = "recipients are deferred, since the memory for buffers is short; raise the memory limit, or add a proxy";
+            context.act(Action::Log(Level::Warning, words.to_owned()));
+        }
     }
 
     /// Why no message can come now. Otherwise it has begun.

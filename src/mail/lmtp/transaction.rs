@@ -26,6 +26,10 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// Bytes of a backend's reason that a client gets. With a usual address they fit into the line that Postfix reads.
 const MAX_REASON: usize = 400;
 
+/// How often a recipient's address is in memory at most: here, in the hold, twice in the session, in the RCPT for the
+/// backend, and in the answer.
+const ADDRESS_COPIES: usize = 6;
+
 /// Refusals that speak of the proxy's commands or rights. They are a mistake in a configuration, and bounce no mail.
 const NOT_ABOUT_THE_MAIL: [&[u8]; 8] = [
     b"500", b"502", b"503", b"504", b"523", b"530", b"538", b"555",
@@ -201,7 +205,7 @@ impl Transaction {
 
     /// About the bytes of memory that its recipients take.
     pub fn memory(&self) -> usize {
-        self.len() * size_of::<Entry>() + self.recipient_bytes
+        self.len() * size_of::<Entry>() + ADDRESS_COPIES * self.recipient_bytes
     }
 
     pub fn deadline(&self) -> Option<Duration> {

@@ -320,6 +320,17 @@ pub enum Reading {
     For(Peer),
 }
 
+/// How much memory is left for the recipients of messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RecipientRoom {
+    /// A message may have `lmtp_max_recipients`.
+    Ample,
+    /// A message may have only the recipients that every server must accept.
+    Short,
+    /// As [`RecipientRoom::Short`], and no further transaction may begin.
+    Exhausted,
+}
+
 /// What a dialogue knows of its connection, and where it leaves its actions.
 #[derive(Debug)]
 pub struct Context {
@@ -329,6 +340,8 @@ pub struct Context {
     pub wall: u64,
     /// The client. The dialogue changes it for XCLIENT, and the shell for TLS. A Unix socket counts as 127.0.0.1:0.
     pub origin: Origin,
+    /// The state of the budget for buffers before the current event.
+    pub recipient_room: RecipientRoom,
     /// The actions for the shell, oldest first.
     pub actions: VecDeque<Action>,
 }

@@ -3,7 +3,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::{Action, Context, Dialogue, Event, HoldId, Peer, Place, Target, UpstreamId};
+use super::{
+    Action, Context, Dialogue, Event, HoldId, Peer, Place, RecipientRoom, Target, UpstreamId,
+};
 use crate::check::Route;
 use crate::dialogue::backend::StartTls;
 use crate::origin::Origin;
@@ -42,6 +44,7 @@ impl<D: Dialogue> Transcript<D> {
             now: Duration::ZERO,
             wall: 0,
             origin: Origin::sample(),
+            recipient_room: RecipientRoom::Ample,
             actions: VecDeque::new(),
         };
         let mut transcript = Transcript { dialogue, context };

@@ -3,12 +3,16 @@
 //! A session with *wide* buffers runs at the speed of its link. One with *narrow* buffers holds a few packets, in the
 //! kernel and here. Sessions get wide ones while the budget is far from used up, so that the rest is enough for all others.
 
+use homing_mail::routed::RecipientRoom;
+
 /// What wide buffers count as until they are measured: 64 KB here, and 128 KB for each socket with room to grow.
 pub(crate) const WIDE_COST: usize = 512 * 1024;
 /// What the deep buffers of a fast transfer count as until they are measured.
 pub(crate) const DEEP_COST: usize = 2 * 1024 * 1024;
 /// What narrow buffers count as.
 pub(crate) const NARROW_COST: usize = 24 * 1024;
+/// What a user of a routed client counts as without its name: the hold, the session, and the line for the log.
+pub(crate) const HOLD_COST: usize = 2 * 1024;
 /// Under a cap, wide and deep buffers get one of this many parts of the budget.
 const STRICT_PARTS: usize = 8;
 /// The least budget under a cap that has room for one session with wide buffers.
@@ -29,6 +33,8 @@ pub(crate) struct Budget {
     used: usize,
     /// The part of logins.
     logins: usize,
+    /// The part of LMTP's recipients.
+    recipients: usize,
     /// The limit is that of a control group. On a whole machine the kernel bounds its own part (`tcp_mem`).
     is_strict: bool,
     connections: usize,
@@ -53,6 +59,25 @@ impl Budget {
         let old = std::mem::replace(charged, new);
         self.used = self.used - old.bytes as usize + new.bytes as usize;
         self.logins = self.logins - of_login(old) + of_login(new);
+    }
+
+    /// Replaces the bytes that are charged for the recipients of an LMTP client.
+    pub fn charge_recipients(&mut self, charged: &mut usize, new: usize) {
+        let old = std::mem::replace(charged, new);
+        self.used = self.used - old + new;
+        self.recipients = self.recipients - old + new;
+    }
+
+    /// Long lists of recipients end at a quarter of the budget, and new transactions at half of it. So deliveries leave
+    /// room for logins and sessions, and a list server leaves room for other mail.
+    pub fn recipient_room(&self) -> RecipientRoom {
+        if self.recipients > self.limit / 2 {
+            RecipientRoom::Exhausted
+        } else if self.recipients > self.limit / 4 || self.is_exceeded() {
+            RecipientRoom::Short
+        } else {
+            RecipientRoom::Ample
+        }
     }
 
     /// Bytes in use, and the limit.
@@ -123,6 +148,25 @@ mod tests {
         budget.resize(2000, 64 << 20);
         budget.charge(&mut Charge::default(), charge(2000 * NARROW_COST, false));
         assert!(budget.must_narrow() && budget.starts_narrow() && !budget.is_exceeded());
+    }
+
+    #[test]
+    fn recipients_yield_before_the_budget_is_exceeded() {
+        let mut budget = Budget::new(true);
+        budget.resize(1, 8 << 20);
+        let mut own = 0;
+        for (mebibytes, room) in [
+            (2, RecipientRoom::Ample),
+            (4, RecipientRoom::Short),
+            (5, RecipientRoom::Exhausted),
+            (0, RecipientRoom::Ample),
+        ] {
+            budget.charge_recipients(&mut own, mebibytes << 20);
+            assert_eq!(budget.recipient_room(), room);
+            assert_eq!(budget.usage().0, mebibytes << 20);
+        }
+        budget.charge(&mut Charge::default(), charge(9 << 20, false));
+        assert_eq!(budget.recipient_room(), RecipientRoom::Short);
     }
 
     #[test]

@@ -12,7 +12,8 @@ use homing_mail::hello::{HelloProgress, HelloScanner};
 use homing_mail::log::{Level, Who};
 use homing_mail::outbound::Word;
 use homing_mail::routed::{
-    Action, Context, Dialogue, Event, HoldId, Peer, Reading, RoutedProtocol, UpstreamId,
+    Action, Context, Dialogue, Event, HoldId, Peer, Reading, RecipientRoom, RoutedProtocol,
+    UpstreamId,
 };
 use homing_os::driver::{self, Driver};
 use homing_os::{clock, tcp};
@@ -27,7 +28,7 @@ use super::pending_dials::PendingDial;
 use super::spool::Message;
 use super::stall::{STALL_SECONDS, Stall};
 use crate::config::routed_service::RoutedService;
-use crate::limits::budget::{Charge, NARROW_COST};
+use crate::limits::budget::{Charge, HOLD_COST, NARROW_COST};
 use crate::origin::{self, origin};
 use crate::registry::ListPosition;
 use crate::sockets::lingering::{Lingering, untaken};
@@ -91,6 +92,10 @@ pub(super) struct Client {
     pub listing: Option<ListPosition>,
     pub timer: Timer,
     charge: Charge,
+    /// The bytes that an LMTP client's recipients count as, in addition to `charge`.
+    recipient_charge: usize,
+    /// The client counts in `RoutedResources::reserved_links`.
+    reserves_link: bool,
 }
 
 impl Client {
@@ -111,6 +116,7 @@ impl Client {
                 now: std::time::Duration::ZERO,
                 wall: 0,
                 origin: origin(peer, &service.config),
+                recipient_room: RecipientRoom::Ample,
                 actions: VecDeque::new(),
             },
             service,
@@ -128,6 +134,8 @@ impl Client {
             listing: None,
             timer: Timer::OFF,
             charge: Charge::default(),
+            recipient_charge: 0,
+            reserves_link: false,
         })
     }
 
@@ -147,11 +155,16 @@ impl Client {
             // The dialogue has not begun, so this is the end of the client or of the service.
             State::Handshake { is_first: true, .. } => self.close_socket(env.io),
             _ => {
-                self.context.now = since(env.now);
-                self.context.wall = clock::real().0;
+                self.update_context(env);
                 self.dialogue.handle(event, &mut self.context);
             }
         }
+    }
+
+    fn update_context(&mut self, env: &RoutedContext<'_>) {
+        self.context.now = since(env.now);
+        self.context.wall = clock::real().0;
+        self.context.recipient_room = env.budget.recipient_room();
     }
 
     /// Something has happened to the client's socket.
@@ -166,8 +179,7 @@ impl Client {
                 self.shake_hands(&bytes, env);
             }
             (driver::Event::Received(_), State::Open) if !stream.has_tls() => {
-                self.context.now = since(env.now);
-                self.context.wall = clock::real().0;
+                self.update_context(env);
                 let event = Event::Received(Peer::Client, env.io.received());
                 self.dialogue.handle(event, &mut self.context);
             }
@@ -422,19 +434,8 @@ impl Client {
             self.release_all(env);
             self.end_own_idle_links(env);
         }
-        let sockets = usize::from(!is_over) + self.links.len();
-        let message = self.message.as_ref();
-        let bytes = sockets * NARROW_COST
-            + message.map_or(0, |message| message.memory(sockets))
-            + if is_over { 0 } else { self.dialogue.memory() };
-        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-        env.budget.charge(
-            &mut self.charge,
-            Charge {
-                bytes,
-                is_login: false,
-            },
-        );
+        self.account_memory(is_over, env);
+        self.reserve_first_link(is_over, env);
         self.listen(env.io);
         let open = self
             .stream
@@ -444,6 +445,38 @@ impl Client {
         let stall = self.stall.take();
         self.stall = is_stalled.then(|| stall.unwrap_or_else(|| Stall::new(env.now)));
         is_over
+    }
+
+    /// Brings the client's charges in the budget for buffers up to date.
+    fn account_memory(&mut self, is_over: bool, env: &mut RoutedContext<'_>) {
+        let sockets = usize::from(!is_over) + self.links.len();
+        let message = self.message.as_ref();
+        let mut bytes =
+            sockets * NARROW_COST + message.map_or(0, |message| message.memory(sockets));
+        let of_dialogue = if is_over { 0 } else { self.dialogue.memory() };
+        let of_requests = of_dialogue + self.holds.len() * HOLD_COST;
+        if self.is_lmtp() {
+            env.budget
+                .charge_recipients(&mut self.recipient_charge, of_requests);
+        } else {
+            bytes += of_requests;
+        }
+        let charge = Charge {
+            bytes: u32::try_from(bytes).unwrap_or(u32::MAX),
+            is_login: false,
+        };
+        env.budget.charge(&mut self.charge, charge);
+    }
+
+    /// Keeps a descriptor for an LMTP client without a connection to a backend: even a full proxy allows it one.
+    fn reserve_first_link(&mut self, is_over: bool, env: &mut RoutedContext<'_>) {
+        env.common.reserved_links -= usize::from(self.reserves_link);
+        self.reserves_link = self.is_lmtp() && self.links.is_empty() && !is_over;
+        env.common.reserved_links += usize::from(self.reserves_link);
+    }
+
+    fn is_lmtp(&self) -> bool {
+        self.service.spec.protocol == RoutedProtocol::Lmtp
     }
 
     fn go_on_listing(&mut self, env: &mut RoutedContext<'_>) {

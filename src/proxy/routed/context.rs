@@ -23,6 +23,8 @@ pub(super) enum LinkOwner {
 pub(super) struct RoutedResources {
     /// The owner of each `Token::RoutedBackend`.
     pub links: Slab<LinkOwner>,
+    /// LMTP clients that have no connection to a backend. Each may open one at any time.
+    pub reserved_links: usize,
     pub cache: LinkCache,
     pub passdb: Passdb,
     pub files: SpoolFiles,

@@ -78,27 +78,29 @@ impl Client {
         }
     }
 
-    /// Whether one more connection to this backend may begin.
+    /// Whether one more connection to this backend may begin. At the limit of clients a client may have only one, whose
+    /// descriptor was counted with the client's own.
     fn admit(
-        &self,
+        &mut self,
         address: BackendService,
-        env: &RoutedContext<'_>,
+        env: &mut RoutedContext<'_>,
     ) -> Result<(), UpstreamFailure> {
         if env.link.proxy.unreachable.contains(address) {
             return Err(UpstreamFailure::Connect(
                 "this proxy cannot reach the backend".to_owned(),
             ));
         }
-        if let Some(limit) = env
-            .common
-            .balance
-            .is_full()
-            .filter(|_| self.links.values().any(|link| !link.is_parting()))
-        {
+        let Some(limit) = env.common.balance.is_full() else {
+            return Ok(());
+        };
+        if self.links.values().any(|link| !link.is_parting()) {
             return Err(UpstreamFailure::Connect(format!(
                 "{} allows no more connections",
                 limit.set_by
             )));
+        }
+        for id in self.links_where(RoutedLink::is_parting) {
+            self.drop_link(id, env);
         }
         Ok(())
     }
@@ -138,6 +140,10 @@ impl Client {
             }
         };
         entry.insert(LinkOwner::Client(self.key, id));
+        // Two connections to backends count as one client.
+        if !env.common.links.len().is_multiple_of(2) {
+            env.common.balance.count_one_more(env.link.thread);
+        }
         Ok(RoutedLink::new(upstream, token, address))
     }
 

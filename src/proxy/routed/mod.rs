@@ -78,6 +78,7 @@ impl RoutedClients {
             clients: Slab::new(),
             common: RoutedResources {
                 links: Slab::new(),
+                reserved_links: 0,
                 cache: LinkCache::default(),
                 passdb: Passdb::default(),
                 files: SpoolFiles::default(),
@@ -89,10 +90,17 @@ impl RoutedClients {
         }
     }
 
-    /// What the routed connections count as against the limit of clients, each of which has two descriptors. A client's
-    /// second one is for its file in the spool.
+    /// The open connections, in clients with two descriptors each. An LMTP client's second one is for its file in the
+    /// spool.
     pub fn connections(&self) -> usize {
         self.clients.len() + self.common.links.len().div_ceil(2)
+    }
+
+    /// What counts against the limit of clients: [`RoutedClients::connections`], and those that LMTP clients may open
+    /// at any time.
+    pub fn load(&self) -> usize {
+        let links = self.common.links.len() + self.common.reserved_links;
+        self.clients.len() + links.div_ceil(2)
     }
 
     pub fn is_empty(&self) -> bool {

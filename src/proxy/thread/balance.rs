@@ -83,6 +83,11 @@ impl Balance {
         member.logins.store(logins + given, Ordering::Relaxed);
     }
 
+    /// Counts a connection that a thread has opened since its last [`Balance::count`]. One turn may open thousands.
+    pub fn count_one_more(&self, thread: usize) {
+        self.members[thread].load.add_one();
+    }
+
     /// The limit of connections, if it is reached.
     pub fn is_full(&self) -> Option<SessionLimit> {
         (self.connections() >= self.limit.most).then_some(self.limit)

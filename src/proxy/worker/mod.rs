@@ -309,7 +309,7 @@ impl Worker {
     #[inline]
     fn connections(&self) -> usize {
         let closing = self.thread.closing.len().div_ceil(2);
-        self.conns.len() + self.newcomers.len() + self.routed.connections() + closing
+        self.conns.len() + self.newcomers.len() + self.routed.load() + closing
     }
 
     fn count(&self) {

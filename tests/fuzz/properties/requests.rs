@@ -10,7 +10,8 @@ use homing_mail::doveadm::{DoveadmDialogue, DoveadmPasswords};
 use homing_mail::origin::{Hello, Origin};
 use homing_mail::quota_status::QuotaStatusDialogue;
 use homing_mail::routed::{
-    Action, Context, Dialogue, Event, HoldId, Peer, Place, Target, UpstreamFailure, UpstreamId,
+    Action, Context, Dialogue, Event, HoldId, Peer, Place, RecipientRoom, Target, UpstreamFailure,
+    UpstreamId,
 };
 
 use super::SEPARATOR;
@@ -63,6 +64,7 @@ pub(super) fn context() -> Context {
         now: Duration::ZERO,
         wall: 0,
         origin,
+        recipient_room: RecipientRoom::Ample,
         actions: VecDeque::new(),
     }
 }

@@ -1,6 +1,7 @@
 //! LMTP with ten times the usual: large messages, many recipients, many connections. Memory stays bounded, and a refusal
 //! past a limit waits for nothing. `make test-deliveries` runs these with the full sizes.
 
+use std::collections::BTreeSet;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::Command;
@@ -8,10 +9,11 @@ use std::sync::{Arc, LazyLock};
 use std::thread;
 
 use homing_kit::e2e::{Site, backend_address, status_field};
+use nix::sys::signal::Signal;
 use parking_lot::Mutex;
 
 use homing_kit::standalone::client::Client;
-use homing_kit::standalone::{Homing, many_descriptors};
+use homing_kit::standalone::{Homing, many_descriptors, wait_until};
 use homing_kit::tier::{LMTP_BACKEND_PORT, Tier};
 
 const MB: usize = 1 << 20;
@@ -117,6 +119,11 @@ struct Measured {
 impl Measured {
     /// Every other backend has CHUNKING. The proxy has this many descriptors.
     fn start(backends: usize, descriptors: usize, settings: &[(&str, &str)]) -> Measured {
+        Measured::start_limited(backends, &format!("--nofile={descriptors}"), settings)
+    }
+
+    /// `limit`: an option of prlimit.
+    fn start_limited(backends: usize, limit: &str, settings: &[(&str, &str)]) -> Measured {
         many_descriptors();
         let stored = Stored::default();
         let backend = |site: &Site, number| {
@@ -134,7 +141,7 @@ impl Measured {
         let tier = builder.start_with(|site, _| {
             site.write();
             let (mut command, own) = (Command::new("prlimit"), site.command());
-            command.arg(format!("--nofile={descriptors}"));
+            command.arg(limit);
             command.arg(own.get_program()).args(own.get_args());
             Homing::start(site, command)
         });
@@ -183,9 +190,7 @@ impl Measured {
     /// A client whose recipients are accepted.
     fn envelope(&self, users: &[String], size: usize) -> Client {
         let mut client = self.connect();
-        let rcpt = |user| format!("RCPT TO:<{user}@example.org>\r\n");
-        let recipients = users.iter().map(rcpt).collect::<Vec<_>>().concat();
-        client.send_raw(format!("MAIL FROM:<{size}@example.net>\r\n{recipients}").as_bytes());
+        send_envelope(&mut client, users, size);
         expect(&mut client, "250 ", 1 + users.len());
         client
     }
@@ -200,6 +205,13 @@ impl Measured {
 
 fn users(numbers: std::ops::Range<usize>) -> Vec<String> {
     numbers.map(|number| format!("user{number}")).collect()
+}
+
+/// MAIL and each RCPT, in one write.
+fn send_envelope(client: &mut Client, users: &[String], size: usize) {
+    let rcpt = |user| format!("RCPT TO:<{user}@example.org>\r\n");
+    let recipients = users.iter().map(rcpt).collect::<Vec<_>>().concat();
+    client.send_raw(format!("MAIL FROM:<{size}@example.net>\r\n{recipients}").as_bytes());
 }
 
 /// Reads this many answers, whose last lines must begin so.
@@ -249,6 +261,121 @@ fn a_thousand_recipients_get_one_copy_each_and_the_next_must_wait() {
     proxy.assert_stored(&users(0..1000), size);
     // One copy, and buffers for each backend.
     proxy.assert_growth(size + 20 * MB / 2 + 4 * MB);
+}
+
+#[test]
+fn under_a_memory_cap_long_lists_are_cut_to_100_recipients_and_then_new_messages_wait() {
+    let settings = [("cores", "4"), ("lmtp_backend_max_connections", "500")];
+    let proxy = Measured::start_limited(1, &format!("--data={}", 128 * MB), &settings);
+    let (mut clients, mut counts) = (Vec::new(), Vec::new());
+    let refusal = (0..300).find_map(|number| {
+        // After the first list that is cut, 101 recipients show the same.
+        let count = if counts.iter().all(|&count| count == 1000) {
+            1000
+        } else {
+            101
+        };
+        let mut client = proxy.connect();
+        send_envelope(
+            &mut client,
+            &users(number * 1000..number * 1000 + count),
+            LINE,
+        );
+        let to_mail = client.line();
+        if !to_mail.starts_with("250 ") {
+            return Some(to_mail);
+        }
+        let answers = Vec::from_iter((0..count).map(|_| client.line()));
+        let accepted = answers
+            .iter()
+            .take_while(|line| line.starts_with("250 "))
+            .count();
+        assert!(
+            answers[accepted..]
+                .iter()
+                .all(|line| line.starts_with("452 4.5.3 "))
+        );
+        counts.push(accepted);
+        clients.push(client);
+        None
+    });
+    assert!(
+        refusal.is_some_and(|line| line.starts_with("452 4.3.1 ")),
+        "{counts:?}"
+    );
+    assert_eq!((counts[0], counts.last()), (1000, Some(&100)), "{counts:?}");
+    assert_eq!(counts.iter().min(), Some(&100));
+    // Half of the budgets of the two threads that serve LMTP, and their buffers.
+    proxy.assert_growth(25 * MB + 4 * MB);
+    let mut last = clients.pop().unwrap();
+    send_text(&mut last, LINE);
+    last.send_raw(b".\r\n");
+    expect(&mut last, "250 ", 100);
+    for mut client in clients {
+        assert!(client.say("RSET").starts_with("250 "));
+    }
+    proxy.deliver(&users(0..1000), LINE);
+}
+
+/// Descriptors for 100 clients, beside the least reserve.
+const FEW_DESCRIPTORS: usize = 512 + 200;
+
+/// The reserve may lose a descriptor or two for each thread, since they count in pairs.
+#[track_caller]
+fn assert_reserve_is_left(proxy: &Measured, idle: usize) {
+    let taken = proxy.tier.proxies[0].descriptors() - idle;
+    assert!((100..=200 + 4).contains(&taken), "{taken}");
+}
+
+#[test]
+fn messages_for_many_backends_leave_the_reserve_of_descriptors_alone() {
+    let settings = [("cores", "2"), ("lmtp_backend_max_connections", "500")];
+    let proxy = Measured::start(20, FEW_DESCRIPTORS, &settings);
+    let homing = &proxy.tier.proxies[0];
+    let idle = homing.descriptors();
+    let mut clients = Vec::from_iter((0..40).map(|_| proxy.connect()));
+    // All envelopes arrive in one turn.
+    homing.signal(Signal::SIGSTOP);
+    for client in &mut clients {
+        send_envelope(client, &users(0..60), LINE);
+    }
+    homing.signal(Signal::SIGCONT);
+    for client in &mut clients {
+        expect(client, "250 ", 1);
+        let codes = BTreeSet::from_iter((0..60).map(|_| client.line()[..3].to_owned()));
+        let codes = Vec::from_iter(codes).join(" ");
+        assert!(codes == "250" || codes == "250 451", "{codes}");
+    }
+    assert_reserve_is_left(&proxy, idle);
+}
+
+#[test]
+fn each_client_of_a_full_proxy_has_descriptors_for_a_backend_and_the_spool() {
+    let settings = [
+        ("cores", "2"),
+        ("lmtp_backend_max_connections", "500"),
+        ("lmtp_spool_memory", "\"1 M\""),
+    ];
+    let proxy = Measured::start(1, FEW_DESCRIPTORS, &settings);
+    let idle = proxy.tier.proxies[0].descriptors();
+    let greeted = (0..200).map_while(|_| {
+        let (client, greeting) = Client::connect(proxy.tier.lmtp(0));
+        greeting.starts_with("220 ").then_some(client)
+    });
+    let mut clients = Vec::from_iter(greeted);
+    // Too large for its eighth of lmtp_spool_memory.
+    let size = 2000 * LINE;
+    for client in &mut clients {
+        send_envelope(client, &users(0..1), size);
+        expect(client, "250 ", 2);
+        send_text(client, size);
+    }
+    let with_files = 3 * clients.len();
+    wait_until("all messages are in files", || {
+        // `idle` may have counted both connections of the first delivery.
+        proxy.tier.proxies[0].descriptors() + 2 >= idle + with_files
+    });
+    assert_reserve_is_left(&proxy, idle);
 }
 
 #[test]

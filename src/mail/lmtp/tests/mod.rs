@@ -22,7 +22,8 @@ use crate::dovecot::passdb;
 use crate::name::split_detail;
 use crate::origin::Origin;
 use crate::routed::{
-    Action, Context, Dialogue, Event, HoldId, Peer, Place, Target, UpstreamFailure, UpstreamId,
+    Action, Context, Dialogue, Event, HoldId, Peer, Place, RecipientRoom, Target, UpstreamFailure,
+    UpstreamId,
 };
 
 /// Lines that choose the settings, anywhere in a script.
@@ -78,6 +79,7 @@ impl Replay {
                 now: Duration::ZERO,
                 wall: 1_797_752_350,
                 origin,
+                recipient_room: RecipientRoom::Ample,
                 actions: VecDeque::new(),
             },
             unread: BTreeMap::new(),
