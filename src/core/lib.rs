@@ -27,6 +27,7 @@
 //! | [`ring`] | the machine of the proxy ring |
 //! | [`records`] | suspensions, failovers, bans and locators, which all proxies keep |
 //! | `stamp` | which of two changes is the later one |
+//! | `future` | what a time in the future counts as |
 //! | [`bans`] | which networks are banned |
 //! | [`suspension`] | the reason of a suspension, and who has given it |
 //! | [`home_records`] | the homes that Homing has changed |
@@ -65,6 +66,7 @@ pub mod bans;
 pub mod delayed_logins;
 pub mod expiry;
 pub mod failures;
+mod future;
 pub mod hash_ring;
 pub mod health;
 pub mod home_records;

@@ -121,6 +121,8 @@ pub struct Snapshot {
     pub home_records: Arc<HomeRecords>,
     /// Whether the proxies agree on their user maps.
     pub homes: HomesState,
+    /// A neighbour's clock differed from this proxy's when it last had one. For the disk.
+    pub clocks_differ: bool,
 }
 
 /// How the ring is; what of a snapshot changes without the backends.

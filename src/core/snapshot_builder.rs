@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::backends::{Backend, BackendError, Backends, NewBackend};
 use super::expiry::Expiry;
+use super::future::at_most_now;
 use super::hash_ring::{HashRing, Usable};
 use super::home_records::HomeRecords;
 use super::homes::HomesState;
@@ -74,6 +75,7 @@ pub struct SnapshotBuilder {
     switching: BTreeSet<Box<[u8]>>,
     served_rules: Option<Arc<[PlacementRule]>>,
     locators: Locators,
+    clocks_differ: bool,
     /// What snapshots show of `backends`; `None`: they have changed since.
     shown: Option<Shown>,
     /// The hash rings that were made last, and what of.
@@ -126,6 +128,7 @@ impl SnapshotBuilder {
             switching: BTreeSet::new(),
             served_rules: None,
             locators: Locators::default(),
+            clocks_differ: false,
             shown: None,
             rings: Arc::default(),
             usable: Vec::new(),
@@ -133,7 +136,7 @@ impl SnapshotBuilder {
     }
 
     /// Takes backends that were saved instead of those of the settings. For a proxy that has no users
-    /// yet. Changes that the clock says are to come count as made `now`: they would win against all others.
+    /// yet. Times in the future count as made `now`.
     ///
     /// # Errors
     /// The backend that cannot be taken, and why. Those of the settings are then kept.
@@ -145,10 +148,10 @@ impl SnapshotBuilder {
     ) -> Result<(), BackendError> {
         let mut backends = self.backends.blank();
         for (id, when) in gone {
-            backends.note_removal(*id, (*when).min(now), now);
+            backends.note_removal(*id, at_most_now(*when, now), now);
         }
         for backend in saved {
-            backends.recall(&backend.as_line(), now)?;
+            backends.recall(&backend.read_at(now).as_line())?;
         }
         self.backends = backends;
         self.shown = None;
@@ -277,6 +280,15 @@ impl SnapshotBuilder {
         is_new
     }
 
+    /// Sets [`Snapshot::clocks_differ`]. Returns whether that is a change.
+    pub(super) fn set_clocks_differ(&mut self, differ: bool) -> bool {
+        let is_new = std::mem::replace(&mut self.clocks_differ, differ) != differ;
+        if is_new {
+            self.shown = None;
+        }
+        is_new
+    }
+
     /// Sets the locators. Returns whether they are other ones than before.
     pub(super) fn set_locators(&mut self, locators: Locators) -> bool {
         let is_new = self.locators != locators;
@@ -380,6 +392,7 @@ impl SnapshotBuilder {
             records: Arc::clone(&self.records),
             home_records: Arc::clone(&self.home_records),
             homes: self.homes,
+            clocks_differ: self.clocks_differ,
         }
     }
 

@@ -51,6 +51,8 @@ pub enum Bug {
     DoneAtOnce,
     /// Every proxy says that it began alone, so no clock counts as that of a ring.
     RingClockUnknown,
+    /// A saved time in the future is only limited to now, and no state file says that clocks differed.
+    SavedTimesTrusted,
     /// `backend enable` leaves the mark of a failover as it is.
     EnableUnheard,
     /// A backend counts as full without any session.

@@ -111,8 +111,14 @@ impl World {
             let age = wall.0.saturating_sub(entry.stamp().0);
             let fresh = age >= ON_ITS_WAY && !snapshot.expiry.is_near(entry.stamp(), wall);
             let is_lost = lost.is_some_and(|until| self.now <= until + age * SECOND);
-            (other != n && fresh && !is_lost && !entry.is_weak() && !entry.is_killing())
-                .then_some((other, *entry))
+            let is_running = node.paused_until <= self.now;
+            (other != n
+                && is_running
+                && fresh
+                && !is_lost
+                && !entry.is_weak()
+                && !entry.is_killing())
+            .then_some((other, *entry))
         });
         if let Some((other, entry)) = fresh {
             let text = format!("[{n}] places user {user} anew, and [{other}] has {entry:?}");

@@ -39,7 +39,10 @@ impl World {
         node.booted_at = self.now;
         node.dark = false;
         let clocks = node.clocks(self.now);
-        let memory = node.memory.take();
+        let mut memory = node.memory.take();
+        if self.bug == Some(Bug::SavedTimesTrusted) {
+            memory = memory.map(|file| file.trusted(clocks.wall));
+        }
         let disk = crate::node::Disk {
             memory: memory.as_ref(),
             records: node.records_file.as_deref(),

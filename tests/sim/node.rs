@@ -49,6 +49,8 @@ pub struct Node {
     pub skew: i64,
     /// Nanoseconds for which all its clocks have stood still, as in a paused virtual machine.
     pub stood_still: u64,
+    /// The load balancer sends it no clients.
+    pub is_out_of_rotation: bool,
     /// What the next process finds on the disk.
     pub memory: Option<Memory>,
     pub records_file: Option<Vec<u8>>,
@@ -255,6 +257,7 @@ impl Node {
             dark: false,
             skew,
             stood_still: 0,
+            is_out_of_rotation: false,
             memory: None,
             records_file: None,
             homes_file: None,
@@ -376,7 +379,7 @@ impl Process {
         }
         let mut ring = Ring::new(proxy, me, others.iter().copied(), limits, now).unwrap();
         if let Some(memory) = memory {
-            ring.recall_backends(memory.backends.clone(), memory.gone.clone());
+            ring.recall_backends(&memory.backends, memory.gone.clone(), memory.clocks_differ);
         }
         if options.fencing {
             ring.enable_fencing();

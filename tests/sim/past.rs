@@ -20,6 +20,7 @@ use crate::world::{Event, World};
 pub struct Memory {
     pub backends: Vec<SavedBackend>,
     pub gone: Vec<(BackendId, Wall)>,
+    pub clocks_differ: bool,
     users: Vec<(BackendId, SavedUser)>,
 }
 
@@ -51,6 +52,7 @@ impl Memory {
         Memory {
             backends: saved.collect(),
             gone: backends.gone().collect(),
+            clocks_differ: process.ring.snapshot().clocks_differ,
             users: users.collect(),
         }
     }
@@ -61,6 +63,20 @@ impl Memory {
             backend.stamps = Stamps::default();
         }
         self.gone.clear();
+        self
+    }
+
+    /// Without any sign that the writer's clock was wrong: times in the future are `now`.
+    pub fn trusted(mut self, now: Wall) -> Memory {
+        for backend in &mut self.backends {
+            backend.last_updown_change = backend.last_updown_change.min(now);
+            backend.stamps.ordered = backend.stamps.ordered.min(now.0);
+            backend.stamps.emptied = backend.stamps.emptied.min(now.0);
+        }
+        for (_, when) in &mut self.gone {
+            *when = now.min(*when);
+        }
+        self.clocks_differ = false;
         self
     }
 

@@ -79,7 +79,7 @@ impl World {
         }
         let up: Vec<usize> = (0..self.nodes.len())
             .filter(|&n| self.nodes[n].process.is_some() && self.nodes[n].paused_until <= self.now)
-            .filter(|&n| self.farm.witness != Some(n))
+            .filter(|&n| self.farm.witness != Some(n) && !self.nodes[n].is_out_of_rotation)
             .collect();
         if !up.is_empty() {
             let n = self.rng.pick(&up);

@@ -7,6 +7,7 @@ use std::path::Path;
 mod absence;
 mod beside;
 mod bugs;
+mod changing_clocks;
 mod check;
 mod claims;
 mod clients;

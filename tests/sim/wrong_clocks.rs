@@ -34,9 +34,9 @@ enum Absence {
 }
 
 /// A backend's id, its weight, and whether it is down.
-type Row = (BackendId, u32, bool);
+pub type Row = (BackendId, u32, bool);
 
-fn weight(backend: usize, weight: u32) -> TierCommand {
+pub fn weight(backend: usize, weight: u32) -> TierCommand {
     TierCommand::SetBackend {
         backend: backend_ip(backend),
         tag: None,
@@ -74,7 +74,7 @@ fn last_commands() -> [TierCommand; 5] {
     ]
 }
 
-fn rows(world: &World, n: usize) -> Vec<Row> {
+pub fn rows(world: &World, n: usize) -> Vec<Row> {
     let backends = world.nodes[n].process.as_ref().unwrap().ring.backends();
     let rows = backends.iter();
     Vec::from_iter(rows.map(|backend| (backend.id, backend.weight, backend.down)))
@@ -108,7 +108,7 @@ fn ring(seed: u64, proxies: usize, fencing: bool, bug: Option<Bug>) -> World {
 }
 
 /// Switches a proxy off. It keeps its state file.
-fn switch_off(world: &mut World, n: usize, is_dark: bool) {
+pub fn switch_off(world: &mut World, n: usize, is_dark: bool) {
     let file = save(world, n);
     world.stop(n, is_dark);
     world.nodes[n].memory = Some(file);
@@ -119,7 +119,7 @@ fn boot_after(world: &mut World, n: usize, delay: u64, clock_error: i64) {
     world.after(delay, Event::Boot(n));
 }
 
-fn pause_unnoticed(world: &mut World, n: usize, time: u64) {
+pub fn pause_unnoticed(world: &mut World, n: usize, time: u64) {
     world.pause_for(n, time);
     let node = &mut world.nodes[n];
     node.stood_still += time;
@@ -281,6 +281,57 @@ fn the_later_commands_of_a_proxy_that_was_cut_off_win_although_its_clock_is_late
             judge(&mut world, &[0, 1, 2], &wanted),
             Ok(()),
             "paused: {is_paused}"
+        );
+    }
+}
+
+/// A ring whose first `count` proxies have had the early commands by clocks that are `error` seconds ahead.
+fn ring_with_fast_clocks(seed: u64, proxies: usize, count: usize, error: i64) -> World {
+    let mut world = ring(seed, proxies, false, None);
+    for n in 0..count {
+        switch_off(&mut world, n, false);
+        boot_after(&mut world, n, SECOND, error);
+        world.pass(20 * SECOND);
+    }
+    give(&mut world, 0, early_commands());
+    world
+}
+
+/// An error of 90 s is over when they return, so no time in their files is in the future.
+#[test]
+fn a_ring_keeps_its_last_commands_in_seeds_where_two_neighbours_boot_with_corrected_clocks() {
+    for seed in 0..crate::scenario_seeds(12) {
+        let mut rng = Rng::new(seed);
+        let (proxies, error) = (rng.pick(&[3, 4, 5]), rng.pick(&[90, 3600]));
+        let mut world = ring_with_fast_clocks(seed, proxies, 2, error);
+        for n in 0..2 {
+            switch_off(&mut world, n, true);
+            boot_after(&mut world, n, 120 * SECOND + rng.below(20) * MS, 0);
+        }
+        world.pass(40 * SECOND);
+        give(&mut world, 2, last_commands());
+        world.pass(70 * SECOND);
+        let wanted = rows(&world, 2);
+        let running = Vec::from_iter(2..proxies);
+        assert_eq!(judge(&mut world, &running, &wanted), Ok(()), "seed {seed}");
+    }
+}
+
+/// Only the first proxy has a file, and its clock has been set back since.
+#[test]
+fn without_a_running_ring_commands_from_the_future_stay() {
+    for proxies in [2, 3] {
+        let mut world = ring_with_fast_clocks(1, proxies, 1, 3600);
+        let wanted = rows(&world, 0);
+        switch_off(&mut world, 0, true);
+        (1..proxies).for_each(|n| world.stop(n, true));
+        (0..proxies).for_each(|n| boot_after(&mut world, n, 5 * SECOND, 0));
+        world.pass(40 * SECOND);
+        let all = Vec::from_iter(0..proxies);
+        assert_eq!(
+            judge(&mut world, &all, &wanted),
+            Ok(()),
+            "{proxies} proxies"
         );
     }
 }

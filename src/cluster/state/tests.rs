@@ -60,6 +60,15 @@ fn a_file_with_stamps_opens_whole_and_is_written_as_it_was() {
 }
 
 #[test]
+fn a_file_says_whether_clocks_differed() {
+    let file = golden("clocks-differ.state");
+    let saved = read(&file).unwrap();
+    assert!(saved.head.clocks_differ);
+    assert_eq!(encode(&saved), std::fs::read(&file).unwrap());
+    assert!(!read(&golden("stamped.state")).unwrap().head.clocks_differ);
+}
+
+#[test]
 fn a_file_with_a_paced_drain_opens_whole() {
     let saved = read(&golden("paced-drain.state")).unwrap();
     let drains = saved.drains.iter();

@@ -83,7 +83,10 @@ pub fn write_to(
     // The reader of the file has the system's clock.
     let behind = clock::behind();
     let mut out = Vec::new();
-    let real = head.at(Wall(head.created.0.saturating_add_signed(behind)));
+    let real = Head {
+        clocks_differ: snapshot.clocks_differ,
+        ..head.at(Wall(head.created.0.saturating_add_signed(behind)))
+    };
     let mut encoder = Encoder::begin(&real, &mut out);
     let (backends, places) = Places::of(&snapshot, marks);
     encoder.backends(&backends, &mut out);

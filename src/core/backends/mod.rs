@@ -544,6 +544,7 @@ mod stamps;
 
 pub use merge::{Announcer, HostLine, Merged};
 pub(crate) use merge::{MAX_REJECTIONS, SURE};
+pub(crate) use stamps::is_closed;
 pub use stamps::{GONE_SECS, MAX_GONE, NewerSide};
 
 #[cfg(test)]

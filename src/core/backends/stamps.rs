@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Backend, Backends, HostLine};
 use crate::Wall;
+use crate::future::as_evidence;
 use crate::stamp::CoarseStamp;
 use homing_wire::identity::BackendId;
 use homing_wire::ring::Stamps;
@@ -21,13 +22,37 @@ pub const MAX_GONE: usize = 4096;
 /// How long after a flush a line may arrive that was sent before it, in seconds.
 const CROSSING_SECS: u64 = 10;
 
+/// Whether a backend was flushed while it was down, and has not been up since. `changed` is the time of its last
+/// change between up and down. Each proxy keeps the order of the two times, so the answer depends on no clock.
+pub(crate) fn is_closed(down: bool, changed: Wall, emptied: Wall) -> bool {
+    down && emptied >= changed && emptied != Wall(0)
+}
+
 impl Backend {
+    /// Whether the backend was flushed while it was down, and has not been up since.
+    pub fn is_closed(&self) -> bool {
+        is_closed(self.down, self.last_updown_change, self.emptied)
+    }
+
     /// Whether a user that is announced here now was announced before its sender learned of the last flush. No proxy
     /// places a user at a backend that is down, and the sender forgets this one when the flush reaches it.
     pub fn is_just_flushed(&self, now: Wall) -> bool {
-        self.down
-            && self.emptied >= self.last_updown_change
-            && now.0 < self.emptied.0.saturating_add(CROSSING_SECS)
+        self.is_closed() && now.0 < self.emptied.0.saturating_add(CROSSING_SECS)
+    }
+
+    /// The time that is noted for a flush at `time`. `closes`: a backend that is down has not been up since.
+    ///
+    /// The result keeps that order with this proxy's time of the last change, which may be by another clock.
+    fn flush_time(&self, time: Wall, closes: bool, now: Wall) -> Wall {
+        let time = as_evidence(time, now);
+        let changed = self.last_updown_change;
+        if !self.down || time == Wall(0) {
+            time
+        } else if closes {
+            time.max(as_evidence(changed, now))
+        } else {
+            time.min(Wall(changed.0.saturating_sub(1)))
+        }
     }
 }
 
@@ -103,9 +128,22 @@ impl Backends {
     /// The users of a backend were forgotten.
     pub fn stamp_emptied(&mut self, backend: BackendId, now: Wall) {
         if let Ok(index) = self.position(backend) {
-            let emptied = &mut self.list[index].emptied;
-            *emptied = now.max(*emptied);
+            let known = &mut self.list[index];
+            known.emptied = known.flush_time(now, true, now).max(known.emptied);
         }
+    }
+
+    /// The stamps of a line as they count for a listed backend. `is_sure`: the line counts however old its command is.
+    pub fn stamps_of(&self, line: &HostLine<'_>, is_sure: bool, now: Wall) -> Option<Stamps> {
+        let (stamps, known) = line.stamps.zip(self.find(line.id))?;
+        let emptied = Wall(stamps.emptied);
+        // The sender of an older command may have missed that the backend was up in between.
+        let is_current = is_sure || self.later(line) != NewerSide::Ours;
+        let closes = is_current && is_closed(line.down, line.changed, emptied);
+        Some(Stamps {
+            emptied: known.flush_time(emptied, closes, now).0,
+            ..stamps
+        })
     }
 
     /// What becomes of the stamps of a backend when a line says the same as is known here; `exactly`: they

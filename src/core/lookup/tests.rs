@@ -28,6 +28,7 @@ fn lab() -> Snapshot {
     };
     Snapshot {
         home_records: Default::default(),
+        clocks_differ: false,
         locators: Locators::default(),
         generation: 1,
         handshaked: true,

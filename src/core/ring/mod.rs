@@ -201,9 +201,15 @@ impl Ring {
     }
 
     /// The proxy's backends are these saved ones ([`SnapshotBuilder::recall`]). `gone` had been removed, at that time or
-    /// at an unknown one. Before [`Input::Start`].
-    pub fn recall_backends(&mut self, backends: Vec<SavedBackend>, gone: Vec<(BackendId, Wall)>) {
-        self.backend_lines.remember(backends, gone, &mut self.tier);
+    /// at an unknown one. `clocks_differed`: see [`Snapshot::clocks_differ`]. Before [`Input::Start`].
+    pub fn recall_backends(
+        &mut self,
+        backends: &[SavedBackend],
+        gone: Vec<(BackendId, Wall)>,
+        clocks_differed: bool,
+    ) {
+        self.backend_lines
+            .remember(backends, gone, clocks_differed, &mut self.tier);
     }
 
     /// Takes drains that were saved. Before [`Input::Start`]. What the ring says of them counts more.

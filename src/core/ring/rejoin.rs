@@ -18,9 +18,6 @@ use homing_wire::time::nanos;
 const STALL: Duration = Duration::from_secs(5);
 /// The driver may sleep for a second, so a shorter limit would find stalls that are none.
 const SHORTEST_STALL: Duration = Duration::from_secs(2);
-/// Most users that are announced at once after a stall because the ring did not know them: half a megabyte. The rest
-/// are announced when they are refreshed.
-const MAX_UNKNOWN: usize = 65_536;
 
 impl Ring {
     /// What the proxy may do. The driver asks at the end of each turn.
@@ -145,20 +142,12 @@ impl Ring {
         if self.backend_lines.recall() != Recall::Never {
             return;
         }
-        let now = tier.now().wall;
-        let snapshot = tier.fresh(table);
-        let mut unknown = Vec::new();
-        tier.change_all_users(table, |shard| {
-            if has_fencing {
-                return shard.forget_remembered();
-            }
-            let living = shard.living(now, &snapshot).copied();
-            let left = living.filter(|entry| entry.is_remembered() && !entry.is_weak());
-            unknown.extend(left.take(MAX_UNKNOWN - unknown.len()));
-        });
-        table.proxy().end_sessions(EndSessions::Displaced(None));
-        for entry in unknown {
-            tier.announce_user(&entry, None);
+        if has_fencing {
+            tier.refresh(table);
+            tier.change_all_users(table, Shard::forget_remembered);
+        } else {
+            tier.announce_remembered(table);
         }
+        table.proxy().end_sessions(EndSessions::Displaced(None));
     }
 }

@@ -7,7 +7,7 @@ use thiserror::Error;
 
 use super::{
     BACKENDS, DOWN, DRAINS, FLUSHING, GONE, HEAD, Head, LAST, LISTED, Listed, MAGIC, MARKED,
-    MAX_SECTION, NO_DRAIN_WEIGHT, NO_WEIGHT, RISING, STAMPED, Saved, SavedBackend, SavedUser,
+    MAX_SECTION, NO_DRAIN_WEIGHT, NO_WEIGHT, RISING, SKEW, STAMPED, Saved, SavedBackend, SavedUser,
     USERS, VERSION,
 };
 use crate::Wall;
@@ -195,7 +195,7 @@ impl Decoder {
     }
 
     fn content(&mut self, kind: [u8; 4], payload: &mut Payload<'_>) -> Result<(), &'static str> {
-        match (kind, &self.head) {
+        match (kind, &mut self.head) {
             (HEAD, None) => {
                 self.head = Some(payload.head().ok_or("its header is too short")?);
                 Ok(())
@@ -207,6 +207,10 @@ impl Decoder {
             (FLUSHING, _) => self.read_flushing(payload),
             (DRAINS, _) => self.read_drains(payload),
             (LISTED, _) => self.read_listed(payload),
+            (SKEW, Some(head)) => {
+                head.clocks_differ = true;
+                Ok(())
+            }
             (USERS, _) => self.read_users(payload),
             (LAST, _) => {
                 let (Some(backends), Some(users)) = (payload.u32(), payload.u64()) else {
@@ -386,6 +390,7 @@ impl<'a> Payload<'a> {
             username_hash,
             master_user_separator: u8::try_from(separator.wrapping_sub(256)).ok(),
             listed: None,
+            clocks_differ: false,
         })
     }
 

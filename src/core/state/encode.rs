@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use super::{
     BACKENDS, DOWN, DRAINS, FLUSHING, GONE, HEAD, Head, LAST, LISTED, Listed, MAGIC, MARKED,
-    MAX_SECTION, NO_DRAIN_WEIGHT, NO_WEIGHT, RISING, STAMPED, SavedBackend, SavedUser, USERS,
+    MAX_SECTION, NO_DRAIN_WEIGHT, NO_WEIGHT, RISING, SKEW, STAMPED, SavedBackend, SavedUser, USERS,
     VERSION,
 };
 use crate::Wall;
@@ -51,6 +51,9 @@ impl Encoder {
         });
         if let Some(listed) = &head.listed {
             write_listed(listed, out);
+        }
+        if head.clocks_differ {
+            section(SKEW, out, |_| {});
         }
         Encoder {
             backends: 0,

@@ -16,6 +16,7 @@
 //! | `FLSH` | any | backends that were being flushed: address |
 //! | `DRAN` | any | drains: length of the rest u16, number u32, rate u32, state u32, weight before u32 (2³²−1: none), begun u64, users moved u64, address, the proxy that does it: address, port u16; and until when it is graceful u64 (0: it is not, and may be left out) |
 //! | `LIST` | any | `director_mail_servers` as last read: length of the rest u16, weight u32, address, tag text, host name text |
+//! | `SKEW` | 0 or 1 | none: a neighbour's clock differed from the writer's |
 //! | `USER` | any | groups: index of the backend among all u16, users u16, then for each user its hash u32 and when it was last refreshed u32, seconds since 1970 |
 //! | `LAST` | 1 | backends u32, users u64 |
 //!
@@ -42,6 +43,7 @@ pub use listed::{Change, Listed, follow};
 pub use placing::Places;
 
 use super::backends::HostLine;
+use super::future::{as_evidence, at_most_now, is_evidence};
 use super::user_hash::Template;
 use super::{UserHash, Wall};
 use homing_wire::health::{Kind, MarkLine};
@@ -64,6 +66,7 @@ const GONE: [u8; 4] = *b"GONE";
 const FLUSHING: [u8; 4] = *b"FLSH";
 const DRAINS: [u8; 4] = *b"DRAN";
 const LISTED: [u8; 4] = *b"LIST";
+const SKEW: [u8; 4] = *b"SKEW";
 const LAST: [u8; 4] = *b"LAST";
 
 const DOWN: u8 = 1;
@@ -88,6 +91,8 @@ pub struct Head {
     pub master_user_separator: Option<u8>,
     /// `director_mail_servers` as it was last read; `None`: the first release has written this.
     pub listed: Option<Vec<Listed>>,
+    /// A neighbour's clock differed from the writer's, so the times of the state may be wrong.
+    pub clocks_differ: bool,
 }
 
 impl Head {
@@ -125,6 +130,25 @@ impl SavedBackend {
     /// An operator has said that it is up or down, and nothing else may change that.
     pub fn by_hand(&self) -> bool {
         self.mark.is_some_and(|line| line.mark.kind == Kind::Held)
+    }
+
+    /// Whether none of its times is so far in the future that the writer's clock must have been ahead of `now`.
+    pub(crate) fn has_plausible_times(&self, now: Wall) -> bool {
+        let Stamps { ordered, emptied } = self.stamps;
+        let latest = Wall(ordered.max(emptied)).max(self.last_updown_change);
+        is_evidence(latest, now)
+    }
+
+    /// The backend with its times as they count at `now`.
+    pub(crate) fn read_at(&self, now: Wall) -> SavedBackend {
+        SavedBackend {
+            last_updown_change: at_most_now(self.last_updown_change, now),
+            stamps: Stamps {
+                ordered: at_most_now(Wall(self.stamps.ordered), now).0,
+                emptied: as_evidence(Wall(self.stamps.emptied), now).0,
+            },
+            ..self.clone()
+        }
     }
 
     /// The backend as a HOST line of another proxy would give it.

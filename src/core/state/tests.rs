@@ -65,6 +65,7 @@ fn saved(n: u32) -> Saved {
                 tag: b"t".to_vec(),
                 weight: 100,
             }]),
+            clocks_differ: n % 2 == 1,
         },
         backends: vec![
             backend([10, 0, 0, 1].into(), b"", None),

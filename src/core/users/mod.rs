@@ -11,6 +11,7 @@
 //! | `shard` | one part of the table: a user logs in, is kept alive, expires |
 //! | `table`, `entry` | how a shard stores its users; one user in 16 bytes |
 //! | `remote_update` | what other proxies say of a user, and which backend wins if two proxies placed it |
+//! | `last_flush` | users that a proxy has kept because it missed a flush |
 //! | `announce` | what the ring announces about a user |
 //! | `moving` | a user who is moved, or whose sessions are being ended |
 //! | `claims` | logins through Homing's own proxy, before and after the password |
@@ -19,6 +20,7 @@
 mod announce;
 mod claims;
 mod entry;
+mod last_flush;
 mod moving;
 mod peeks;
 mod remote_update;
@@ -28,8 +30,8 @@ mod table;
 pub use announce::Announce;
 pub use claims::{Home, Verdict};
 pub use entry::Entry;
+pub(crate) use last_flush::missed_flush;
 pub use moving::{MoveNeed, Started, awaits_move};
-pub(crate) use remote_update::missed_flush;
 pub use remote_update::{
     Announcement, Outcome, Recipients, RemoteUpdate, StaleSide, UpdateResult, WeakCopy,
 };

@@ -5,8 +5,10 @@
 
 use std::cmp::Ordering;
 
+use super::last_flush::LastFlush;
 use super::shard::is_live;
 use super::{Entry, Shard};
+use crate::future::at_most_now;
 use crate::ip_text::ip_order;
 use crate::members::Seen;
 use crate::snapshot::Snapshot;
@@ -15,9 +17,6 @@ use crate::{BackendSlot, Refusal, UserKey, Wall};
 /// A line without a time refreshes a user that was refreshed less than this many seconds ago only if
 /// a quarter of the expiry is shorter. Such lines would go round for ever otherwise.
 const DAMPING: u64 = 15;
-
-/// Proxies that have flushed a backend together remember times that differ by less, in seconds.
-const ONE_FLUSH: u64 = 10;
 
 /// A USER, `U` or USER-WEAK line. Its backend is known to the snapshot, and the key's tag is that
 /// backend's tag; lines about unknown backends are ignored before.
@@ -209,13 +208,8 @@ impl Shard {
         snapshot: &Snapshot,
         admit: impl FnOnce() -> Result<(), Refusal>,
     ) -> UpdateResult {
-        // A clock that runs ahead must not make users immortal.
-        let stamp = heard.stamp.unwrap_or(now).min(now);
-        let emptied = emptied(heard.backend, snapshot);
-        let forgotten = match heard.past {
-            StaleSide::Both | StaleSide::Theirs => stamp <= emptied,
-            _ => heard.handed && is_before_flush(stamp, emptied),
-        };
+        let stamp = at_most_now(heard.stamp.unwrap_or(now), now);
+        let forgotten = self.is_from_before_flush(&heard, stamp, now, snapshot);
         if forgotten || snapshot.is_idle(heard.backend) || snapshot.expiry.is_over(stamp, now) {
             return UpdateResult::of(Outcome::Expired);
         }
@@ -236,6 +230,33 @@ impl Shard {
                 }
             }
             None => self.unknown(&heard, stamp, admit),
+        }
+    }
+
+    /// Whether a line is ignored because its sender has missed a flush of the line's backend.
+    fn is_from_before_flush(
+        &self,
+        heard: &RemoteUpdate,
+        stamp: Wall,
+        now: Wall,
+        snapshot: &Snapshot,
+    ) -> bool {
+        let flush = || LastFlush::of(heard.backend, now, snapshot);
+        let lives_elsewhere = || {
+            let known = self.peek(heard.key, now, snapshot);
+            known.is_some_and(|entry| entry.backend() != heard.backend)
+        };
+        match heard.past {
+            StaleSide::Both | StaleSide::Theirs => {
+                let flush = flush();
+                flush.is_not_before(stamp) && (!flush.takes_users || lives_elsewhere())
+            }
+            _ if !heard.handed => false,
+            past => {
+                let flush = flush();
+                let is_replaced = || past == StaleSide::Neither && lives_elsewhere();
+                flush.is_clearly_after(stamp) && (flush.is_closed || is_replaced())
+            }
         }
     }
 
@@ -272,8 +293,7 @@ impl Shard {
         snapshot: &Snapshot,
         admit: impl FnOnce() -> Result<(), Refusal>,
     ) -> bool {
-        // A clock that was set back must not make users immortal.
-        let stamp = stamp.min(now);
+        let stamp = at_most_now(stamp, now);
         let is_void = snapshot.is_idle(backend) || snapshot.expiry.is_over(stamp, now);
         if self.table.get(key).is_some() || is_void || admit().is_err() {
             return false;
@@ -287,8 +307,15 @@ impl Shard {
 
     /// From now on all users are only remembered.
     pub fn remember_all(&mut self) {
+        self.remember_until(Wall(u64::MAX));
+    }
+
+    /// From now on the users who were last refreshed by `until` are only remembered.
+    pub fn remember_until(&mut self, until: Wall) {
         self.table.retain(|entry| {
-            entry.set_remembered(true);
+            if entry.stamp() <= until {
+                entry.set_remembered(true);
+            }
             true
         });
     }
@@ -296,15 +323,6 @@ impl Shard {
     /// Forgets users that are only remembered: a complete ring knows better.
     pub fn forget_remembered(&mut self) {
         self.forget(|entry| entry.is_remembered());
-    }
-
-    /// Forgets users that are remembered from before their backend was emptied, and all that a missed flush has forgotten.
-    pub fn forget_emptied(&mut self, snapshot: &Snapshot) {
-        self.forget(|entry| {
-            let emptied = emptied(entry.backend(), snapshot);
-            entry.is_remembered() && entry.stamp() <= emptied
-                || is_before_flush(entry.stamp(), emptied)
-        });
     }
 
     /// Users that are remembered are now told to everybody: some proxies were not handed them. True: there
@@ -402,8 +420,7 @@ fn choose(
     hearing: &mut UpdateResult,
 ) -> BackendSlot {
     let ours = entry.backend();
-    // A flush by a clock that runs ahead must not void the logins of now.
-    let is_forgotten = is_before_flush(entry.stamp(), emptied(ours, snapshot).min(now));
+    let is_forgotten = LastFlush::of(ours, now, snapshot).is_clearly_after(entry.stamp());
     let is_remembered = entry.is_remembered() || is_forgotten;
     match (entry.is_weak(), heard.weak) {
         (true, false) => {
@@ -477,22 +494,6 @@ fn choose_later(
         entry.set_remembered(heard.handed || winner != ours);
     }
     winner
-}
-
-/// When the users of a backend were last forgotten.
-fn emptied(backend: BackendSlot, snapshot: &Snapshot) -> Wall {
-    let view = snapshot.backend(backend);
-    view.map_or(Wall(0), |view| view.shown.emptied)
-}
-
-/// Whether a user was forgotten by a flush, as the proxies remember it that took part.
-fn is_before_flush(stamp: Wall, emptied: Wall) -> bool {
-    missed_flush(stamp.0, emptied.0)
-}
-
-/// Whether a proxy that was flushed at `known` last has missed the flush of `emptied`.
-pub(crate) fn missed_flush(known: u64, emptied: u64) -> bool {
-    known + ONE_FLUSH < emptied
 }
 
 /// Two proxies decided differently: the lower address wins, no matter who was first.

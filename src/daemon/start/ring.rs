@@ -30,6 +30,8 @@ pub struct SavedRing {
     pub backends: Vec<SavedBackend>,
     /// Backends that had been removed, and when.
     pub gone: Vec<(BackendId, Wall)>,
+    /// A neighbour's clock differed when the backends were saved.
+    pub clocks_differed: bool,
     /// Backends that were being drained.
     pub drains: Vec<Drain>,
     /// Suspended users, and tags that had failed over.
@@ -109,7 +111,7 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
         ring.recall_votes(votes);
     }
     if let Some(gone) = gone {
-        ring.recall_backends(before.backends, gone);
+        ring.recall_backends(&before.backends, gone, before.clocks_differed);
         ring.recall_drains(&before.drains);
     }
     for member in &before.members {

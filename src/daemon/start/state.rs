@@ -8,7 +8,7 @@ use nix::unistd::{Gid, Uid};
 use super::ring::SavedRing;
 use homing_cluster::state::{self, SavedUsers, Setup, Unread};
 use homing_core::Wall;
-use homing_core::state::{Head, Listed, Saved, SavedBackend, SavedUser, follow};
+use homing_core::state::{Change, Head, Listed, Saved, SavedBackend, follow};
 use homing_core::words::counted;
 use homing_os::store::FileKind;
 use homing_os::{clock, known_names, privileges};
@@ -77,6 +77,7 @@ pub(super) fn head(settings: &Config) -> Head {
         username_hash: settings.director_username_hash.clone(),
         master_user_separator: settings.auth_master_user_separator,
         listed: Some(listed(settings)),
+        clocks_differ: false,
     }
 }
 
@@ -112,7 +113,7 @@ fn take(settings: &Config, mut saved: Saved, settled: Arc<AtomicBool>) -> SavedS
     tell_flushes(&saved);
     let marks = saved.backends.iter().filter_map(|it| it.mark).collect();
     let hash = &settings.director_username_hash;
-    let mut users = Vec::new();
+    let mut users: Vec<(BackendId, _)> = Vec::new();
     match saved.misfit(hash, settings.auth_master_user_separator) {
         Some(why) => tracing::warn!("state: its users are not used: {why}"),
         None => {
@@ -121,21 +122,15 @@ fn take(settings: &Config, mut saved: Saved, settled: Arc<AtomicBool>) -> SavedS
         }
     }
     if settings.director_servers.len() < 2 {
-        carry_out(settings, &mut saved.backends, saved.head.listed.as_deref());
-    }
-    // Those of a backend with another tag are other users.
-    let emptied = |id| {
-        let backend = saved.backends.iter().find(|it| it.id == id);
-        backend.map_or(0, |it| it.stamps.emptied)
-    };
-    for (id, its) in &mut users {
-        let emptied = emptied(*id);
-        its.retain(|user: &SavedUser| user.stamp().0 > emptied);
+        let changes = carry_out(settings, &mut saved.backends, saved.head.listed.as_deref());
+        // Those of a backend with another tag are other users.
+        users.retain(|(id, _)| !changes.contains(&Change::Tag(*id)));
     }
     SavedState {
         ring: SavedRing {
             backends: saved.backends,
             gone: saved.gone,
+            clocks_differed: saved.head.clocks_differ,
             drains: saved.drains,
             ..SavedRing::default()
         },
@@ -162,21 +157,27 @@ pub(super) fn listed(settings: &Config) -> Vec<Listed> {
 }
 
 /// Without a ring nobody else says what the backends are: what was changed in the settings since they were last
-/// read is a command. In a ring that would be one for each proxy, at the time of its restart.
-fn carry_out(settings: &Config, backends: &mut Vec<SavedBackend>, before: Option<&[Listed]>) {
+/// read is a command. In a ring that would be one for each proxy, at the time of its restart. Returns the changes.
+fn carry_out(
+    settings: &Config,
+    backends: &mut Vec<SavedBackend>,
+    before: Option<&[Listed]>,
+) -> Vec<Change> {
     let setting = settings.written_name(key::director_mail_servers);
     let Some(before) = before else {
         tracing::info!(
             "state: the file does not say what {setting} was: the saved backends stay as they are, \
              and changes of {setting} are carried out from the next start on"
         );
-        return;
+        return Vec::new();
     };
     let after = listed(settings);
-    for change in follow(backends, (before, &after), clock::wall()) {
+    let changes = follow(backends, (before, &after), clock::wall());
+    for change in &changes {
         let change = change.text();
         tracing::warn!("state: {setting} was changed: {change}");
     }
+    changes
 }
 
 /// Logs what the saved state holds.

@@ -18,6 +18,7 @@ use libfuzzer_sys::fuzz_target;
 
 static SNAPSHOT: LazyLock<Snapshot> = LazyLock::new(|| Snapshot {
     home_records: Default::default(),
+    clocks_differ: false,
     generation: 1,
     handshaked: true,
     synced: true,

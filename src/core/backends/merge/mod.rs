@@ -133,14 +133,14 @@ impl Backends {
 
     /// Adds a backend as it was saved. Unlike one that is heard about, it keeps the time of its last change
     /// whether it is up or down.
-    pub(crate) fn recall(&mut self, line: &HostLine<'_>, now: Wall) -> Result<(), BackendError> {
+    pub(crate) fn recall(&mut self, line: &HostLine<'_>) -> Result<(), BackendError> {
         self.learn(line)?;
         let index = self.known(line.id)?;
         let stamps = line.stamps.unwrap_or_default();
         let known = &mut self.list[index];
-        known.last_updown_change = line.changed.min(now);
-        known.ordered = Wall(stamps.ordered).min(now);
-        known.emptied = Wall(stamps.emptied).min(now);
+        known.last_updown_change = line.changed;
+        known.ordered = Wall(stamps.ordered);
+        known.emptied = Wall(stamps.emptied);
         Ok(())
     }
 

@@ -2,14 +2,16 @@
 //! wrong clock).
 //!
 //! Peers correct a stamp by the difference that the clocks have now. That is wrong for a stamp from before a reboot or
-//! a pause, when the difference was another one: a late clock would make an old command the last one.
+//! a pause, when the difference was another one: a late clock would make an old command the last one, and
+//! so would a clock that was ahead and is right again.
 
 use super::joining::is_in_a_ring;
+use super::recall::MEETING;
 use super::{BackendLines, contradict};
 use crate::Wall;
 use crate::backends::HostLine;
-use crate::ring::driver::ConnId;
-use crate::ring::mesh::clocks::differs;
+use crate::ring::driver::{ConnId, Level, Table};
+use crate::ring::mesh::clocks::{LostTime, differs};
 use crate::ring::mesh::{Mesh, PeerConnection};
 use crate::ring::tier::TierState;
 use homing_wire::identity::BackendId;
@@ -18,7 +20,7 @@ use homing_wire::ring::{Broadcast, Command};
 impl BackendLines {
     /// A peer has shown its clock in ME. Only that of a complete ring counts: a proxy that began alone may itself have
     /// returned with an old file and a wrong clock.
-    pub fn compare_clock(&mut self, id: ConnId, tier: &mut TierState) {
+    pub fn compare_clock<T: Table>(&mut self, id: ConnId, tier: &mut TierState, table: &mut T) {
         let of_ring = |peer: &&PeerConnection| is_in_a_ring(peer) && !peer.began_alone();
         let peer = tier.mesh.connection(id).filter(of_ring);
         let ring_lead = peer.and_then(PeerConnection::clock_lead);
@@ -29,27 +31,44 @@ impl BackendLines {
         } else if ring_lead.is_none() {
             tier.mesh.note_clock(id);
             if !tier.mesh.standing().began_alone() {
-                check_joiner(id, 0, &mut tier.mesh);
+                check_joiner(id, differs, &mut tier.mesh);
             }
         } else if let Some(lost) = tier.mesh.take_lost_time(id) {
-            let backends = tier.change_backends();
-            backends.backdate(lost.last_stamp, lost.seconds);
+            begin_resuming(lost, tier, table);
+        }
+    }
+
+    /// A proxy that has found a pause keeps its users of before to itself, until it has learnt of the flushes that it has
+    /// missed. Then the ring is told of those that it does not know.
+    pub fn finish_resuming<T: Table>(&self, tier: &mut TierState, table: &mut T) {
+        let resumed_at = tier.mesh.standing().resumed_at();
+        let has_met = resumed_at.is_some_and(|at| tier.now().mono.duration_since(at) >= MEETING);
+        if has_met && tier.is_synced() && tier.mesh.has_neighbour() {
+            tier.mesh.standing_mut().set_resumed_at(None);
+            tier.announce_remembered(table);
         }
     }
 
     /// Compares the clocks of this joining proxy, and of those that join beside it, with the ring's. What this one has
-    /// saved is void if its own clock differs, or if it may have merged its list with that of a proxy whose clock does.
+    /// saved is void if its own clock differs or did so, or if it may have merged its list with that of a proxy whose
+    /// clock does.
     fn compare_joiners(&mut self, tier: &mut TierState) {
         let Some(ring_lead) = self.ring_lead else {
             return;
         };
         let peers = Vec::from_iter(tier.mesh.connections().map(|(id, _)| id));
+        let is_doubtful = self
+            .saved
+            .as_ref()
+            .is_some_and(|saved| saved.has_doubtful_times);
+        // Proxies that start together, as on one hypervisor, may have shared a wrong clock that none of them shows now.
+        let is_wrong = |lead: i64| is_doubtful || differs(lead.saturating_sub(ring_lead));
         for &id in &peers {
-            check_joiner(id, ring_lead, &mut tier.mesh);
+            check_joiner(id, is_wrong, &mut tier.mesh);
         }
         let lacks_ring_list = !self.has_ring_list(tier);
         let has_merged = lacks_ring_list && peers.iter().any(|&id| distrusts(id, &tier.mesh));
-        if !has_merged && !differs(ring_lead) {
+        if !has_merged && !is_doubtful && !differs(ring_lead) {
             return;
         }
         if let Some(saved) = &mut self.saved {
@@ -61,8 +80,24 @@ impl BackendLines {
     }
 }
 
-/// Notes whether a peer joins with a clock that differs from the ring's, which is `ring_lead` ahead of ours.
-fn check_joiner(id: ConnId, ring_lead: i64, mesh: &mut Mesh) {
+/// This proxy's clocks have stood still. What it knows from before is older than its times say.
+fn begin_resuming<T: Table>(lost: LostTime, tier: &mut TierState, table: &mut T) {
+    tier.change_backends()
+        .backdate(lost.last_stamp, lost.seconds);
+    // The times of users stay. The gain may also be the peer's, and then users with sessions would expire.
+    tier.change_all_users(table, |shard| shard.remember_until(lost.last_stamp));
+    let mesh = &mut tier.mesh;
+    if mesh.standing().resumed_at().is_none() {
+        // Lines that have waited in them would be passed on as news.
+        let why = "Clocks stood still, connecting again";
+        mesh.close_where(PeerConnection::is_established, why, Level::Debug);
+    }
+    let now = mesh.now().mono;
+    mesh.standing_mut().set_resumed_at(Some(now));
+}
+
+/// Notes whether a peer joins with a wrong clock. `is_wrong` gets the seconds by which that is ahead of ours.
+fn check_joiner(id: ConnId, is_wrong: impl Fn(i64) -> bool, mesh: &mut Mesh) {
     let joins = |peer: &&PeerConnection| {
         peer.is_joining() && !peer.began_alone() && !peer.exchange().has_agreed
     };
@@ -70,7 +105,7 @@ fn check_joiner(id: ConnId, ring_lead: i64, mesh: &mut Mesh) {
     if let Some(lead) = peer.and_then(PeerConnection::clock_lead)
         && let Some(exchange) = mesh.exchange_mut(id)
     {
-        exchange.is_distrusted = differs(lead.saturating_sub(ring_lead));
+        exchange.is_distrusted = is_wrong(lead);
     }
 }
 

@@ -8,6 +8,7 @@ use super::joining::{has_followed, has_just_followed};
 use super::{BackendLines, Fate, announce_gone, contradict, pass_on, tell_joiners};
 use crate::Wall;
 use crate::backends::{Announcer, HostLine, Merged, NewerSide, SURE};
+use crate::future::at_most_now;
 use crate::ring::driver::ConnId;
 use crate::ring::mesh::{Mesh, PeerConnection};
 use crate::ring::tier::TierState;
@@ -107,7 +108,7 @@ impl BackendLines {
         } else if self.only_follows(tier) {
             when
         } else {
-            when.min(tier.now().wall)
+            at_most_now(when, tier.now().wall)
         };
         let Some(ordered) = tier
             .backends()

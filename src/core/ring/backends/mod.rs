@@ -307,9 +307,10 @@ impl BackendLines {
     /// A line was followed. Notes when its command was given.
     fn stamp(&mut self, line: &HostLine<'_>, has_changed: bool, agreed: u64, tier: &mut TierState) {
         let now = tier.now();
-        // A proxy that has begun alone serves, but others may remember later commands and moves.
-        let knows_a_ring = tier.is_handshaked() && !tier.mesh.standing().recalls(now.mono);
-        let Some((stamps, known)) = line.stamps.zip(tier.backends().find(line.id)) else {
+        let knows_a_ring = knows_a_ring(tier);
+        let is_exact = !knows_a_ring && agreed == SURE;
+        let stamps = tier.backends().stamps_of(line, is_exact, now.wall);
+        let Some((stamps, known)) = stamps.zip(tier.backends().find(line.id)) else {
             // A proxy that knows no stamps has changed it a moment ago, or brings its settings.
             if has_changed && tier.is_handshaked() {
                 tier.stamp_backend(line.id);
@@ -320,18 +321,22 @@ impl BackendLines {
             }
             return;
         };
-        if !knows_a_ring && stamps.emptied > known.emptied.0 {
+        let was_away = !knows_a_ring || tier.mesh.standing().resumed_at().is_some();
+        if was_away && stamps.emptied > known.emptied.0 {
             self.has_emptied = true;
         } else if knows_a_ring && missed_flush(known.emptied.0, stamps.emptied) {
             self.missed_flush = Some(now.mono);
         }
-        if let Some(new) =
-            tier.backends()
-                .new_stamps(line.id, stamps, !knows_a_ring && agreed == SURE)
-        {
+        if let Some(new) = tier.backends().new_stamps(line.id, stamps, is_exact) {
             tier.change_backends().set_stamps(line.id, new);
         }
     }
+}
+
+/// Whether this proxy is in a complete ring. One that has begun alone serves, but others may remember later commands and
+/// moves.
+fn knows_a_ring(tier: &TierState) -> bool {
+    tier.is_handshaked() && !tier.mesh.standing().recalls(tier.now().mono)
 }
 
 /// Tells the others what has come of a line about a backend.

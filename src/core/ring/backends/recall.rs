@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use super::saved::{Recall, SavedBackends, as_saved};
-use super::{BackendLines, Fate};
+use super::{BackendLines, Fate, knows_a_ring};
 use crate::Wall;
 use crate::backends::{Merged, SURE};
+use crate::future::{at_most_now, is_evidence};
 use crate::registry::EndSessions;
 use crate::ring::driver::{Event, LocalProxy, Table};
 use crate::ring::tier::TierState;
@@ -14,7 +15,7 @@ use crate::state::SavedBackend;
 use homing_wire::identity::BackendId;
 
 /// After this long two proxies that have met have told each other all users.
-const MEETING: Duration = Duration::from_secs(10);
+pub(super) const MEETING: Duration = Duration::from_secs(10);
 
 impl BackendLines {
     /// Whether users that were saved are taken in.
@@ -27,26 +28,34 @@ impl BackendLines {
         self.saved.is_some()
     }
 
-    /// The proxy's backends are these saved ones. `gone` had been removed.
+    /// The proxy's backends are these saved ones. `gone` had been removed. `clocks_differed`: a neighbour had another
+    /// clock when they were saved.
     pub fn remember(
         &mut self,
-        mut backends: Vec<SavedBackend>,
-        gone: Vec<(BackendId, Wall)>,
+        backends: &[SavedBackend],
+        mut gone: Vec<(BackendId, Wall)>,
+        clocks_differed: bool,
         tier: &mut TierState,
     ) {
         if tier.is_handshaked() {
             return;
         }
+        let now = tier.now().wall;
+        let is_plausible = backends.iter().all(|saved| saved.has_plausible_times(now))
+            && gone.iter().all(|&(_, when)| is_evidence(when, now));
+        for (_, when) in &mut gone {
+            *when = at_most_now(*when, now);
+        }
         // Others may begin with their settings. As if both had been changed a moment ago, the later change counts until
         // the ring is told.
-        for backend in &mut backends {
-            backend.stamps.ordered = backend.stamps.ordered.min(tier.now().wall.0);
+        for backend in backends {
             tier.note_own_change(backend.id, true);
         }
         self.saved = Some(SavedBackends {
-            backends,
+            backends: backends.iter().map(|saved| saved.read_at(now)).collect(),
             gone,
             has_met_ring: false,
+            has_doubtful_times: clocks_differed || !is_plausible,
             is_void: false,
         });
     }
@@ -57,7 +66,7 @@ impl BackendLines {
         self.missed_flush = None;
         self.ring_lead = None;
         let gone = tier.backends().gone().collect();
-        self.remember(as_saved(tier.backends()), gone, tier);
+        self.remember(&as_saved(tier.backends()), gone, false, tier);
     }
 
     /// A proxy of a complete ring sends its backends. `has_stamps`: with the times of their commands.
@@ -132,8 +141,13 @@ impl BackendLines {
         self.has_emptied |= self.missed_flush.take_if(has_met).is_some();
         if std::mem::take(&mut self.has_emptied) {
             let snapshot = tier.fresh(table);
+            let now = tier.now().wall;
+            let has_restarted = !knows_a_ring(tier);
             tier.change_all_users(table, |shard| {
-                shard.forget_emptied(&snapshot);
+                shard.forget_at_closed_backends(now, &snapshot);
+                if has_restarted {
+                    shard.forget_remembered_before_flush(now, &snapshot);
+                }
             });
             table.proxy().end_sessions(EndSessions::Displaced(None));
         }

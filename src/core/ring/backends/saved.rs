@@ -25,7 +25,10 @@ pub(super) struct SavedBackends {
     pub gone: Vec<(BackendId, Wall)>,
     /// A complete ring was found, so only commands that it has missed count.
     pub has_met_ring: bool,
-    /// A clock differs from that of a complete ring, so the stamps cannot tell which commands that ring has missed.
+    /// The clock may have been wrong when they were saved, even if it is right now.
+    pub has_doubtful_times: bool,
+    /// A clock differs or has differed from that of a complete ring, so the stamps cannot tell which commands that ring
+    /// has missed.
     pub is_void: bool,
 }
 

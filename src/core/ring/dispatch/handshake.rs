@@ -38,9 +38,15 @@ impl Ring {
 
     /// Handles a received ME line. A peer that compares the stamps of backends gets ours only now, because its clock
     /// may show that they are wrong.
-    pub(super) fn me_received(&mut self, id: ConnId, who: MemberId, time: Option<u64>) {
+    pub(super) fn me_received<T: Table>(
+        &mut self,
+        id: ConnId,
+        who: MemberId,
+        time: Option<u64>,
+        table: &mut T,
+    ) {
         self.tier.mesh.me_received(id, who, time);
-        self.backend_lines.compare_clock(id, &mut self.tier);
+        self.backend_lines.compare_clock(id, &mut self.tier, table);
         if self.tier.mesh.peer_knows(id, RingLevel::ROLL) {
             self.offer_table(id);
         }

@@ -115,7 +115,7 @@ impl Ring {
                 };
                 self.version_received(id, version, tls);
             }
-            Command::Me { id: who, time } => self.me_received(id, who, time),
+            Command::Me { id: who, time } => self.me_received(id, who, time, table),
             Command::Process(token) => tier.mesh.token_received(id, token),
             Command::Options => tier.mesh.table_received(id),
             Command::Keepalive => {}

@@ -98,6 +98,8 @@ impl Ring {
     fn adapt_to_neighbours<T: Table>(&mut self, table: &mut T) {
         self.tier.mesh.send_held_done();
         self.finish_rejoining(table);
+        self.backend_lines.finish_resuming(&mut self.tier, table);
+        self.tier.show_clocks();
         if self.tier.watch_informant(table) {
             self.moves.void_old(&mut self.tier, table);
         }

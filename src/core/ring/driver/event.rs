@@ -478,7 +478,7 @@ impl fmt::Display for Event {
             Event::NotRecalled(count) => write!(
                 f,
                 "backends that are not as they were saved: {count}; they stay as the ring has them, because the \
-                 proxies' clocks differ. Correct the clocks, and check `homing backend list`"
+                 proxies' clocks differ or have differed. Correct the clocks, and check `homing backend list`"
             ),
             Event::Recalled(count) => write!(
                 f,

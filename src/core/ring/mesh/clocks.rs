@@ -6,7 +6,9 @@
 use std::time::Duration;
 
 use super::{Mesh, PeerConnection};
+use crate::backends::is_closed;
 use crate::expiry::Expiry;
+use crate::future::CLOCK_TOLERANCE;
 use crate::ring::driver::{ConnId, Now};
 use crate::users::Entry;
 use crate::{Mono, Wall};
@@ -16,7 +18,7 @@ use homing_wire::ring::{Host, Stamps};
 pub(crate) const CLOCK_DIFFERENCE: u64 = 1;
 /// Clocks that differ by less count as the same, in seconds: a user's time is exact then, and comes back as it
 /// was told.
-const SAME: i64 = 10;
+const SAME: i64 = CLOCK_TOLERANCE.cast_signed();
 /// The time of a flush or a removal, by a clock that is behind, is made later by so much less than the difference.
 /// Otherwise it could become later each time that it is told round the ring.
 const SLACK: i64 = 30;
@@ -101,12 +103,18 @@ pub(crate) fn without_gain(time: Wall, entry: &Entry, expiry: Expiry) -> Wall {
 
 /// A backend as a peer reports it, with the times by our clock.
 pub(crate) fn host_by_our_clock<'a>(host: &Host<'a>, correction: Correction) -> Host<'a> {
-    let stamps = host.stamps.map(|stamps| Stamps {
-        ordered: ours(stamps.ordered, correction.whole),
-        emptied: ours(stamps.emptied, correction.cautious),
+    let changed = ours(host.changed, correction.whole);
+    let stamps = host.stamps.map(|stamps| {
+        // The cautious correction must not put a flush before the change that it has followed.
+        let closes = is_closed(host.down, Wall(host.changed), Wall(stamps.emptied));
+        let earliest = if closes { changed } else { 0 };
+        Stamps {
+            ordered: ours(stamps.ordered, correction.whole),
+            emptied: ours(stamps.emptied, correction.cautious).max(earliest),
+        }
     });
     Host {
-        changed: ours(host.changed, correction.whole),
+        changed,
         stamps,
         ..host.clone()
     }
@@ -117,6 +125,8 @@ pub(crate) fn host_by_our_clock<'a>(host: &Host<'a>, correction: Correction) -> 
 pub(crate) struct PeerClock {
     /// By how many seconds it is ahead of ours. `None`: the peer has not shown it.
     lead: Option<i64>,
+    /// The lowest lead that explains the last measurement. `lead` is higher for a late clock on a slow connection.
+    least_lead: Option<i64>,
     correction: Correction,
     /// When a PING is due that measures it again.
     measure_at: Option<Mono>,
@@ -129,6 +139,10 @@ impl PeerClock {
 
     pub fn lead(&self) -> Option<i64> {
         self.lead
+    }
+
+    pub(super) fn least_lead(&self) -> Option<i64> {
+        self.least_lead
     }
 
     pub(super) fn measure_at(&self) -> Option<Mono> {
@@ -147,6 +161,7 @@ impl PeerClock {
             ahead = -before.whole;
         }
         self.lead = Some(ahead);
+        self.least_lead = Some(apart(time, now.wall, now.wall));
         self.correction = Correction::of(ahead);
         let is_corrected = self.correction != Correction::default();
         self.measure_at = Some(now.mono + MEASURE_AGAIN);
@@ -173,7 +188,7 @@ impl Mesh {
     /// returned once, for whichever peer shows it first.
     pub fn take_lost_time(&mut self, id: ConnId) -> Option<LostTime> {
         let peer = self.connection(id)?;
-        let (who, lead) = peer.member().zip(peer.clock_lead())?;
+        let (who, lead) = peer.member().zip(peer.least_clock_lead())?;
         let member = self.members.get(who)?;
         // Only neighbours are measured. Any other member presumably had their time.
         let measured = self.members.iter().filter_map(|other| other.clock_lead);
@@ -188,6 +203,13 @@ impl Mesh {
             seconds: gain.saturating_add(ROUNDING).cast_unsigned(),
             last_stamp,
         })
+    }
+
+    /// Whether the clock of the left or the right differs from ours. `None`: neither has shown one.
+    pub fn neighbour_clocks_differ(&self) -> Option<bool> {
+        let neighbours = self.left().into_iter().chain(self.right());
+        let leads = neighbours.filter_map(|id| self.connection(id)?.clock_lead());
+        leads.map(differs).max()
     }
 
     /// Takes the clock that a peer has just shown as its usual one.

@@ -15,6 +15,7 @@ pub(crate) struct Standing {
     is_rejoining: bool,
     needs_majority: bool,
     begun_alone_until: Option<Mono>,
+    resumed_at: Option<Mono>,
     /// The snapshot may no longer show this standing, or the connections.
     has_changed: bool,
 }
@@ -32,6 +33,7 @@ impl Standing {
             is_rejoining: false,
             needs_majority: false,
             begun_alone_until: None,
+            resumed_at: None,
             has_changed: false,
         }
     }
@@ -80,11 +82,21 @@ impl Standing {
         self.is_handshaked = false;
         self.is_rejoining = true;
         self.begun_alone_until = None;
+        self.resumed_at = None;
         self.has_changed = true;
     }
 
     pub fn end_rejoining(&mut self) {
         self.is_rejoining = false;
+    }
+
+    /// When this proxy found that its clocks had stood still. `None`: they have not, or it has caught up with the ring.
+    pub fn resumed_at(&self) -> Option<Mono> {
+        self.resumed_at
+    }
+
+    pub fn set_resumed_at(&mut self, at: Option<Mono>) {
+        self.resumed_at = at;
     }
 
     /// With fencing this proxy never serves alone.

@@ -572,7 +572,7 @@ fn recall(world: &mut World, node: usize) {
     let now = world.now();
     let ring = &mut world.nodes[node].ring;
     ring.tier.builder_mut().recall(&all, &[], now.wall).unwrap();
-    ring.recall_backends(all, vec![(backend(3), Wall(0))]);
+    ring.recall_backends(&all, vec![(backend(3), Wall(0))], false);
 }
 
 fn weights(world: &World, node: usize) -> Vec<(BackendId, u32, bool)> {

@@ -96,6 +96,13 @@ impl TierState {
         }
     }
 
+    /// Notes for the disk whether a neighbour's clock differs. Without a neighbour the last answer stays.
+    pub fn show_clocks(&mut self) {
+        if let Some(differ) = self.mesh.neighbour_clocks_differ() {
+            self.is_stale |= self.builder.set_clocks_differ(differ);
+        }
+    }
+
     pub fn show_flushing(&mut self, backends: BTreeSet<BackendId>) {
         if !backends.iter().eq(self.builder.flushing()) {
             self.builder.set_flushing(backends.into_iter().collect());

@@ -8,6 +8,10 @@ use crate::users::{Entry, SHARDS, Shard, UpdateResult, shard_of};
 use crate::{BackendSlot, UserHash, UserKey, Wall};
 use homing_wire::ring::{Broadcast, Command, Hash, MemberId};
 
+/// Most users that are announced at once after a stall because the ring did not know them: half a megabyte. The rest
+/// are announced when they are refreshed.
+const MAX_UNKNOWN: usize = 65_536;
+
 impl TierState {
     /// A user's entry, by the snapshot that was published last.
     pub fn peek<T: Table>(&self, key: UserKey, table: &mut T) -> Option<Entry> {
@@ -44,6 +48,21 @@ impl TierState {
         self.recent_lines.forget();
         for shard in 0..SHARDS {
             table.with(shard, &mut change);
+        }
+    }
+
+    /// Tells the others of the users that are still only remembered after a stall. They may have sessions here.
+    pub fn announce_remembered<T: Table>(&mut self, table: &mut T) {
+        let now = self.now().wall;
+        let snapshot = self.fresh(table);
+        let mut unknown = Vec::new();
+        self.change_all_users(table, |shard| {
+            let living = shard.living(now, &snapshot).copied();
+            let left = living.filter(|entry| entry.is_remembered() && !entry.is_weak());
+            unknown.extend(left.take(MAX_UNKNOWN - unknown.len()));
+        });
+        for entry in unknown {
+            self.announce_user(&entry, None);
         }
     }
 

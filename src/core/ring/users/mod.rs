@@ -14,6 +14,7 @@ use super::mesh::clocks::{ours, without_gain};
 use super::mesh::flood::{IDLE_LINE, IDLE_USER};
 use super::moves::{UserMoves, end_conflict};
 use super::tier::TierState;
+use crate::future::at_most_now;
 use crate::members::Seen;
 use crate::registry::EndSessions;
 use crate::users::{
@@ -65,10 +66,15 @@ impl Placed {
 }
 
 /// Whether users that are announced at this backend were forgotten meanwhile. They would be back at a backend that is
-/// down, and poolmon flushes only once.
-fn has_crossed_a_flush(id: BackendId, tier: &TierState) -> bool {
-    let backend = tier.backends().find(id);
-    backend.is_some_and(|backend| backend.is_just_flushed(tier.now().wall))
+/// down, and poolmon flushes only once. A peer that is still in its handshake may not know of the flush, however old.
+fn has_crossed_a_flush(id: BackendId, sender: ConnId, tier: &TierState) -> bool {
+    let is_meeting = || {
+        let peer = tier.mesh.connection(sender);
+        peer.is_some_and(|peer| !peer.is_established())
+    };
+    tier.backends().find(id).is_some_and(|backend| {
+        backend.is_just_flushed(tier.now().wall) || (backend.is_closed() && is_meeting())
+    })
 }
 
 /// How a line about a user is treated.
@@ -138,7 +144,7 @@ impl UserLines {
                 line.tier.mesh.charge(IDLE_LINE)
             }
             Command::User { backend, .. } | Command::Users(HandUsers { backend, .. })
-                if has_crossed_a_flush(*backend, line.tier) => {}
+                if has_crossed_a_flush(*backend, line.id, line.tier) => {}
             Command::User {
                 hash,
                 backend,
@@ -320,7 +326,11 @@ impl UserLines {
                 && let Some(entry) = shard.peek(key, now.wall, snapshot)
                 && entry.backend() == update.backend
             {
-                update.stamp = Some(without_gain(time.min(now.wall), entry, snapshot.expiry));
+                update.stamp = Some(without_gain(
+                    at_most_now(time, now.wall),
+                    entry,
+                    snapshot.expiry,
+                ));
             }
             shard.hear(update, now.wall, snapshot, || room)
         });
@@ -376,12 +386,13 @@ fn is_echo<T: Table>(placed: &Placed, tier: &TierState, table: &mut T) -> bool {
     };
     if cfg!(debug_assertions) {
         let now = tier.now().wall;
+        let time = at_most_now(time, now);
         let entry = tier.peek(placed.key, table);
         let is_same = entry.is_some_and(|entry| {
             let is_settled = !entry.is_weak() && !entry.is_killing();
-            is_settled && entry.backend() == placed.slot && entry.announced() >= time.min(now)
+            is_settled && entry.backend() == placed.slot && entry.announced() >= time
         });
-        let is_void = tier.snapshot().expiry.is_over(time.min(now), now);
+        let is_void = tier.snapshot().expiry.is_over(time, now);
         assert!(is_same || is_void, "{time:?} is no news of {entry:?}");
     }
     true
@@ -392,7 +403,8 @@ fn is_echo<T: Table>(placed: &Placed, tier: &TierState, table: &mut T) -> bool {
 /// know who has logged in while proxies were apart.
 fn pass_on_handed(result: &UpdateResult, source: &LineSource, tier: &mut TierState) {
     let is_in_a_ring = matches!(source.past(), StaleSide::Neither | StaleSide::Theirs);
-    if is_in_a_ring && result.created || result.kick.is_some() || result.insists {
+    let is_news = result.created || (result.relocated && source.has_resumed);
+    if is_in_a_ring && is_news || result.kick.is_some() || result.insists {
         pass_on(result, source.member, tier);
     }
 }

@@ -20,6 +20,8 @@ pub(super) struct LineSource {
     pub is_handshake: bool,
     /// The sender's clock is behind, and its times were made later.
     pub is_behind: bool,
+    /// This proxy has just found that its clocks had stood still.
+    pub has_resumed: bool,
     /// When the sender connected, by the earlier of both clocks, as far as they may differ.
     since: Wall,
     /// The sender was in no complete ring when it connected.
@@ -49,6 +51,7 @@ impl LineSource {
             room: table.room(),
             is_handshake: false,
             is_behind: tier.mesh.correction(id).whole > 0,
+            has_resumed: tier.mesh.standing().resumed_at().is_some(),
             since: Wall(now.wall.0.saturating_sub(age + CLOCK_DIFFERENCE)),
             is_joining: peer.is_some_and(|peer| peer.is_joining() && !has_lease(peer)),
             is_our_ring_complete: tier.mesh.speaks_for_a_ring(id),
@@ -68,10 +71,11 @@ impl LineSource {
     }
 
     /// As [`LineSource::past`], for a user with this time. A login since the sender connected is nothing that a complete
-    /// ring may have forgotten.
+    /// ring may have forgotten. The users that a resumed proxy remembers are older than their times say.
     pub fn past_of(&self, stamp: Option<Wall>) -> StaleSide {
         match self.past() {
             StaleSide::Both if stamp.is_some_and(|at| at >= self.since) => StaleSide::Ours,
+            StaleSide::Neither if self.has_resumed => StaleSide::Ours,
             past => past,
         }
     }

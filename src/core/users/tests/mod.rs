@@ -2,6 +2,7 @@
 
 mod claims;
 mod expiry;
+mod last_flush;
 mod login;
 mod moving;
 mod remote_update;
@@ -55,6 +56,7 @@ fn ring() -> Snapshot {
     Snapshot {
         served_rules: None,
         home_records: Default::default(),
+        clocks_differ: false,
         locators: Locators::default(),
         generation: 1,
         handshaked: true,

@@ -321,6 +321,11 @@ impl PeerConnection {
         self.clock.lead()
     }
 
+    /// As [`PeerConnection::clock_lead`], if the peer's answer took no time.
+    pub(super) fn least_clock_lead(&self) -> Option<i64> {
+        self.clock.least_lead()
+    }
+
     /// The notes of the parts above the mesh. No rule of the connection depends on them.
     pub fn exchange(&self) -> &Exchange {
         &self.exchange
