@@ -13,7 +13,8 @@ const SOCKETS: [(&str, &Spec); 2] = [
 ];
 
 const BY_BACKENDS: &str = "passdb static accepts every password (nopassword), so the user's backend checks it, as before. \
-                           Homing does not ask Dovecot's auth, and each backend must be able to serve every user";
+                           Homing does not ask Dovecot's auth, and each backend must be able to serve every user. \
+                           Dovecot has no passdb for master users, so mail_master_logins is false";
 
 const BY_AUTH: &str = "so Homing asks Dovecot's auth (mail_auth). Dovecot must keep running, and its passdb must return \
                        proxy=y for each user";
@@ -24,6 +25,8 @@ pub(super) fn import(import: &mut Import<'_>, readings: &[&Conf]) {
     let check = readings.iter().copied().find_map(password_check::find);
     let renaming = readings.iter().find_map(|conf| names::find(&conf.root));
     if check.is_none() && renaming.is_none() {
+        let no_master_logins = (key::mail_master_logins.name, "false".to_owned());
+        import.settings.push(no_master_logins);
         return import.note(NoteKind::Notice, BY_BACKENDS);
     }
     if let Some(reason) = check {

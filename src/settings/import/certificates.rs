@@ -1,9 +1,10 @@
-//! Which certificates Dovecot's login processes show, with their keys.
+//! Which certificates Dovecot's login processes show, with their keys, and which they demand of clients.
 
 use std::path::Path;
 
-use super::conf::{Section, Set};
-use super::{Import, NoteKind, write};
+use super::conf::{Section, Set, is_yes};
+use super::{Import, NoteKind, restrictions, write};
+use crate::{Config, key};
 
 /// Settings of a certificate and of its key, in 2.3 and in 2.4. Of two for one name the first counts that the client
 /// understands.
@@ -29,6 +30,45 @@ pub(super) fn import(import: &mut Import<'_>) {
     import.settings.push(("ssl_server_cert_file", certs));
     import.settings.push(("ssl_server_key_file", keys));
 }
+
+/// Carries the CAs of clients' certificates over, if Dovecot requires one of any client. Returns whether it does.
+pub(super) fn import_of_clients(import: &mut Import<'_>) -> bool {
+    let root = import.root;
+    let mut demands = root.everywhere("auth_ssl_require_client_cert").into_iter();
+    let Some(demand) = demands.find(|set| is_yes(&set.value)) else {
+        return false;
+    };
+    let text = format!(
+        "{}: auth_ssl_require_client_cert: every listener for mail clients has client_certificate = \"required\", and \
+         needs ssl_server_ca_file. Take the key out where a filter of Dovecot has exempted a protocol",
+        demand.read().at
+    );
+    import.note(NoteKind::Notice, text);
+    // Each setting has its name in 2.3, and that in 2.4, which is Homing's.
+    let find = |names: [&str; 2]| names.into_iter().find_map(|name| root.find(name));
+    let names = ["ssl_ca", key::ssl_server_ca_file.name];
+    restrictions::of_authorities(import, &names);
+    let is_file = |set: &Set| set.value.starts_with(['<', '/']);
+    if let Some(Ok(path)) = find(names).filter(is_file).as_ref().map(file) {
+        import.carry(key::ssl_server_ca_file, &path);
+    }
+    let spec = key::ssl_server_require_crl;
+    if find(["ssl_require_crl", spec.name]).is_some_and(|set| !is_yes(&set.value)) {
+        import.settings.push((spec.name, "false".to_owned()));
+    }
+    let spec = key::ssl_server_cert_username_field;
+    let names = ["ssl_cert_username_field", spec.name];
+    if let Some(set) = find(names) {
+        match spec.set(&mut Config::unresolved(), &set.value) {
+            Ok(()) => import.carry(spec, &set.value),
+            Err(_) => import.refuse(&set, names[usize::from(import.is_of_24())], OTHER_FIELD),
+        }
+    }
+    true
+}
+
+const OTHER_FIELD: &str = "Homing cannot read this field of a certificate, and another one may name another user. Choose \
+                           one that homing config explain ssl_server_cert_username_field lists";
 
 /// Collects the certificates of the innermost of these sections, and of the blocks in it.
 fn collect(import: &mut Import<'_>, sections: &[&Section], found: &mut Vec<(String, String)>) {
@@ -67,7 +107,7 @@ fn pair(cert: &Set, key: Option<&Set>, name: &str) -> Result<(String, String), S
 }
 
 /// The absolute path of a file. A relative one begins where the configuration is.
-fn file(set: &Set) -> Result<String, String> {
+pub(super) fn file(set: &Set) -> Result<String, String> {
     let name = set.value.trim_start_matches('<').trim();
     let (configuration, _) = set.at.rsplit_once(':').unwrap_or_default();
     let folder = Path::new(configuration).parent().unwrap_or(Path::new(""));

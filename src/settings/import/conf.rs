@@ -48,10 +48,16 @@ impl Set {
     }
 }
 
+/// Whether Dovecot takes this value of a boolean setting for true.
+pub(super) fn is_yes(value: &str) -> bool {
+    ["yes", "y", "1"].contains(&value.to_ascii_lowercase().as_str())
+}
+
 /// A section with all its settings. Sections of one kind and name are one, whatever their case; one without a name
 /// is always another one.
 ///
-/// Each method that returns a setting marks it as [read](Set::read), except [`Section::peek`].
+/// Each method that returns a setting marks it as [read](Set::read), except [`Section::peek`],
+/// [`Section::inspect`] and [`Section::everywhere`].
 #[derive(Clone, Debug, Default)]
 pub(super) struct Section {
     pub(super) kind: String,
@@ -92,14 +98,38 @@ impl Section {
     /// A setting in any of the forms that Dovecot 2.4 has: also `ssl_server { cert_file = … }` for
     /// `ssl_server_cert_file`, and a list as `protocols { imap = yes }`.
     pub(super) fn find(&self, key: &str) -> Option<Set> {
-        if let Some(set) = self.setting(key) {
-            return Some(set.clone());
+        self.search(key, Set::read)
+    }
+
+    /// As [`Section::find`], for a caller that does not carry the setting over.
+    pub(super) fn inspect(&self, key: &str) -> Option<Set> {
+        self.search(key, |set| set)
+    }
+
+    /// [`Section::inspect`] here and in all [`Section::scopes`].
+    pub(super) fn everywhere(&self, key: &str) -> Vec<Set> {
+        let all = [self].into_iter().chain(self.scopes());
+        all.filter_map(|section| section.inspect(key)).collect()
+    }
+
+    /// The sections at every depth that can override a global setting: filters, and in Dovecot 2.4 services too.
+    pub(super) fn scopes(&self) -> Vec<&Section> {
+        let is_scope = |section: &&Section| section.is_filter() || section.kind == "service";
+        let own = self.sections.iter().filter(is_scope);
+        own.flat_map(|scope| [scope].into_iter().chain(scope.scopes()))
+            .collect()
+    }
+
+    /// `visit` gets each setting that makes up the result.
+    fn search(&self, key: &str, visit: fn(&Set) -> &Set) -> Option<Set> {
+        if let Some(set) = self.settings.get(key) {
+            return Some(visit(set).clone());
         }
         let groups = || self.sections.iter().filter(|s| s.name.is_empty());
         let lists = groups().filter(|s| s.kind == key);
         let mut items = lists
             .flat_map(|list| &list.settings)
-            .filter(|(_, set)| set.read().value == "yes")
+            .filter(|(_, set)| is_yes(&visit(set).value))
             .peekable();
         if let Some((_, first)) = items.peek() {
             let at = first.at.clone();
@@ -109,7 +139,7 @@ impl Section {
         }
         groups().find_map(|group| {
             let rest = key.strip_prefix(group.kind.as_str())?;
-            group.find(rest.strip_prefix('_')?)
+            group.search(rest.strip_prefix('_')?, visit)
         })
     }
 

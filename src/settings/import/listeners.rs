@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use super::conf::Section;
+use super::conf::{Section, is_yes};
 use super::{Import, NoteKind, write};
 use crate::address::parse_address;
 use crate::listening::listener::DEFAULT_MODE;
-use crate::{ListenerKind, Transport};
+use crate::{Clients, ListenerKind, Transport};
 
 /// A listener of the new configuration file.
 pub(super) struct Found {
@@ -292,7 +292,7 @@ fn on_tcp(
     off.port(section, &was, &port);
     let kind = ListenerKind::in_service(&section.name, Transport::Tcp, false);
     for key in ["ssl", "haproxy"] {
-        if section.get(key) == Some("yes") {
+        if is_on(section, key) {
             import.note(
                 NoteKind::Dropped,
                 format!("{was}: {key} = yes: not for this listener"),
@@ -300,8 +300,8 @@ fn on_tcp(
         }
     }
     let family = (kind == ListenerKind::Ring).then(|| ring_family(import.root));
-    for item in addresses(import.root, section) {
-        let Some((ip, address)) = place(import, &was, item, &port) else {
+    for item in addresses(import.root, &Section::default(), section) {
+        let Some((ip, address)) = place(import, &was, &item, &port) else {
             continue;
         };
         if family.is_some_and(|v6| v6 != ip.is_ipv6()) {
@@ -316,6 +316,12 @@ fn on_tcp(
             let text = format!(
                 "{was}: administrators over TCP need a list of networks; it is this machine only \
                  until you change it"
+            );
+            import.note(NoteKind::Notice, text);
+        } else if kind.clients() == Clients::Dovecot && is_on(section, "haproxy") {
+            keys += &format!("allow = {}\n", write::list(&this_machine(ip)));
+            let text = format!(
+                "{was}: Dovecot accepts only load balancers there, and Homing only this machine until you change allow"
             );
             import.note(NoteKind::Notice, text);
         }
@@ -334,16 +340,28 @@ pub(super) fn this_machine(ip: IpAddr) -> String {
     }
 }
 
-/// Where an `inet_listener` listens, as it is written there.
-pub(super) fn addresses<'c>(
-    root: &'c Section,
-    section: &'c Section,
-) -> impl Iterator<Item = &'c str> {
-    // Its name in 2.3 and in 2.4.
-    let own = section.get("address").or(section.get("listen"));
-    let listed = own.filter(|a| !a.is_empty()).or(root.get("listen"));
-    let items = listed.unwrap_or("*, ::").split([' ', ',']);
-    items.filter(|item| !item.is_empty())
+/// Whether a boolean setting of an `inet_listener` is true. Dovecot 2.4 also takes it with the section's prefix.
+pub(super) fn is_on(listener: &Section, key: &str) -> bool {
+    let value = listener.get(key);
+    let value = value.or_else(|| listener.get(&format!("inet_listener_{key}")));
+    value.is_some_and(is_yes)
+}
+
+/// Where an `inet_listener` of a service listens, as it is written there.
+pub(super) fn addresses(root: &Section, service: &Section, listener: &Section) -> Vec<String> {
+    // Dovecot 2.3 has `address`. In 2.4 each of the sections can have `listen`.
+    let places = [
+        (listener, "address"),
+        (listener, "listen"),
+        (service, "listen"),
+        (root, "listen"),
+    ];
+    let listed = places
+        .into_iter()
+        .find_map(|(section, key)| section.find(key).filter(|set| !set.value.is_empty()));
+    let listed = listed.map_or_else(|| "*, ::".to_owned(), |set| set.value);
+    let items = listed.split([' ', ',']).filter(|item| !item.is_empty());
+    items.map(str::to_owned).collect()
 }
 
 /// One of its addresses, and how it is written here with the port. `None`, with a note, for a name.

@@ -1,24 +1,24 @@
 //! The settings of Dovecot's login processes, but for their ports and their auth.
 
+use std::net::IpAddr;
+
 use ipnet::IpNet;
 
 use super::conf::Set;
 use super::listeners::{DisabledService, Found};
-use super::{Import, NoteKind, certificates, names, webmail, write};
+use super::{Import, NoteKind, certificates, names, verification, webmail, write};
 use crate::kinds::Kind;
 use crate::listening::listener::DEFAULT_MODE;
 use crate::schema::table;
 use crate::{Config, ListenerKind, key};
 
 /// A setting here, and what it is in Dovecot.
-const SAME: [(&str, &[&str]); 11] = [
+const SAME: [(&str, &[&str]); 9] = [
     ("hostname", &["hostname"]),
     (
         "auth_master_user_separator",
         &["auth_master_user_separator"],
     ),
-    ("ssl_client_ca_file", &["ssl_client_ca_file"]),
-    ("ssl_client_ca_dir", &["ssl_client_ca_dir"]),
     ("login_source_ips", &["login_source_ips"]),
     ("login_trusted_networks", &["login_trusted_networks"]),
     ("haproxy_trusted_networks", &["haproxy_trusted_networks"]),
@@ -29,12 +29,6 @@ const SAME: [(&str, &[&str]); 11] = [
     ),
     ("auth_username_translation", &["auth_username_translation"]),
     ("recipient_delimiter", &["recipient_delimiter"]),
-];
-
-/// The setting and value that allow passwords without TLS, in Dovecot 2.3 and in 2.4.
-pub(super) const ALLOWING_CLEARTEXT: [(&str, &str); 2] = [
-    ("disable_plaintext_auth", "no"),
-    ("auth_allow_cleartext", "yes"),
 ];
 
 /// What is worth a word where it has a certain value.
@@ -54,7 +48,7 @@ const NOTICES: [(&str, &[&str], &str); 6] = [
     (
         "ssl",
         &["required"],
-        "so it is here, but for clients on this machine and behind a haproxy_secured load balancer",
+        "so it is here, but for clients on this machine and in login_plain_networks",
     ),
     ("ssl_verify_client_cert", &["yes"], CLIENT_CERTIFICATES),
 ];
@@ -85,9 +79,19 @@ const LEFT: [(&str, &str); 6] = [
     ),
 ];
 
+/// What Dovecot's global settings demand of clients, and each of Homing's listeners must.
+pub(super) struct Access {
+    /// The networks that need no TLS, with blanks between them.
+    pub(super) plain_networks: String,
+    /// Nobody logs in without a client certificate.
+    pub(super) needs_certificate: bool,
+}
+
 /// What login processes go by, and what of it has no place here.
-pub(super) fn import(import: &mut Import<'_>) {
+pub(super) fn import(import: &mut Import<'_>) -> Access {
     certificates::import(import);
+    let needs_certificate = certificates::import_of_clients(import);
+    verification::import(import);
     for (ours, theirs) in SAME {
         let set = theirs.iter().find_map(|key| import.root.find(key));
         // The director's import may have had it.
@@ -97,10 +101,11 @@ pub(super) fn import(import: &mut Import<'_>) {
             setting(import, ours, &set);
         }
     }
-    webmail::import(import);
+    let plain_networks = webmail::import(import);
+    let applies = |text: &str| !needs_certificate || text != CLIENT_CERTIFICATES;
     for (key, values, text) in NOTICES {
         let set = import.root.find(key);
-        if let Some(set) = set.filter(|set| values.contains(&set.value.as_str())) {
+        if let Some(set) = set.filter(|set| values.contains(&set.value.as_str()) && applies(text)) {
             let text = format!("{}: {key} = {}: {text}", set.at, set.value);
             import.note(NoteKind::Notice, text);
         }
@@ -111,16 +116,27 @@ pub(super) fn import(import: &mut Import<'_>) {
         let set = import.root.find(key);
         let is_default =
             |set: &Set| ["", "no", "plain", "plain login"].contains(&set.value.as_str());
-        if let Some(set) = set.filter(|set| !is_default(set)) {
+        if let Some(set) = set.filter(|set| !is_default(set) && applies(why)) {
             import.note(NoteKind::Dropped, format!("{}: {key}: {why}", set.at));
         }
     }
+    Access {
+        plain_networks,
+        needs_certificate,
+    }
+}
+
+/// Whether this value of `ssl_min_protocol` excludes TLS 1.2.
+pub(super) fn is_tls_13(version: &str) -> bool {
+    ["TLSv1.3", "LATEST"]
+        .iter()
+        .any(|name| name.eq_ignore_ascii_case(version))
 }
 
 /// The version of TLS, and the lists of suites and groups.
 fn tls_policy(import: &mut Import<'_>) {
     let version = import.root.find(key::ssl_min_protocol.name);
-    if version.is_some_and(|set| ["TLSv1.3", "LATEST"].contains(&set.value.as_str())) {
+    if version.is_some_and(|set| is_tls_13(&set.value)) {
         import.carry(key::ssl_min_protocol, "TLSv1.3");
     }
     let options = import.root.find(key::ssl_options.name);
@@ -174,28 +190,12 @@ fn setting(import: &mut Import<'_>, name: &str, set: &Set) {
         Kind::List => networks(&set.value),
         _ => set.value.clone(),
     };
-    if (name, value.as_str()) == ("ssl_client_ca_dir", DEBIANS) {
-        let text = format!(
-            "{}: ssl_client_ca_dir = {DEBIANS}: Debian has it on every machine. Add it if all backends have a certificate \
-             from there: {VERIFIED}",
-            set.at
-        );
-        return import.note(NoteKind::Dropped, text);
-    }
     // Only this one has a default that an empty value takes away.
     if value.is_empty() && name != "recipient_delimiter" || !import.is_valid(spec, set) {
         return;
     }
     import.carry(spec, &value);
-    if ["ssl_client_ca_file", "ssl_client_ca_dir"].contains(&name) {
-        import.note(NoteKind::Notice, format!("{}: {name}: {VERIFIED}", set.at));
-    }
 }
-
-/// What `ssl_client_ca_dir` is in Debian's files.
-const DEBIANS: &str = "/etc/ssl/certs";
-const VERIFIED: &str = "a backend without TLS and a valid certificate then gets no password. Dovecot verifies a backend only if \
-                        the passdb returns ssl or starttls";
 
 /// A list with blanks between its items. Networks lose the bits behind their prefix, which Dovecot ignores.
 pub(super) fn networks(text: &str) -> String {
@@ -205,6 +205,12 @@ pub(super) fn networks(text: &str) -> String {
         Err(_) => item.to_owned(),
     });
     items.collect::<Vec<_>>().join(" ")
+}
+
+/// A network, or one address.
+pub(super) fn parse_network(text: &str) -> Option<IpNet> {
+    let address = || text.parse::<IpAddr>().ok().map(IpNet::from);
+    text.parse().ok().or_else(address)
 }
 
 /// What every Homing needs and a Dovecot without director does not have: a list of backends, which its passdb knows, and the

@@ -9,14 +9,18 @@
 //! | `password_check`, `auth` | whether its auth may check logins, and how Homing then asks it |
 //! | `names` | whether its auth changes user names |
 //! | `webmail` | which networks need no TLS, and get no penalty |
+//! | `cleartext` | where Dovecot accepts passwords without TLS |
+//! | `verification` | by which CAs backends are verified |
+//! | `restrictions` | refuses the restrictions that have no counterpart |
 //! | `routed` | its services lmtp, doveadm and quota-status |
-//! | `certificates` | which certificates they show |
+//! | `certificates` | which certificates they show, and demand |
 //! | `namespaces` | warns of shared and public folders |
 //! | `unread` | names the settings of a proxy that are left |
 //! | `write` | writes the configuration file |
 
 mod auth;
 mod certificates;
+mod cleartext;
 mod conf;
 mod director;
 mod files;
@@ -27,8 +31,10 @@ mod names;
 mod namespaces;
 mod password_check;
 mod ports;
+mod restrictions;
 mod routed;
 mod unread;
+mod verification;
 mod webmail;
 mod write;
 
@@ -42,6 +48,7 @@ use super::schema::table::Spec;
 use super::tier::network::Anything;
 use conf::{Conf, Section, Set};
 use listeners::Found;
+pub use restrictions::Restriction;
 
 /// A configuration file made from Dovecot's configuration.
 #[derive(Clone, Debug)]
@@ -183,6 +190,13 @@ pub enum ImportError {
          dovecot.conf of a proxy, or the output of doveconf -n there"
     )]
     NoLogins(String),
+    /// Homing would admit clients or commands that Dovecot rejects.
+    #[error(
+        "nothing was imported: Homing would be more open than Dovecot{}\nThen import a copy of Dovecot's \
+         configuration without these lines. The output of doveconf -nP makes one",
+        String::from_iter(.0.iter().map(|restriction| format!("\n  {restriction}")))
+    )]
+    Restrictions(Vec<Restriction>),
 }
 
 /// How Homing is to run.
@@ -291,6 +305,8 @@ struct Import<'c> {
     /// Key and TOML value, in the table's order.
     settings: Vec<(&'static str, String)>,
     notes: Vec<Note>,
+    /// What prevents the import.
+    refused: Vec<Restriction>,
 }
 
 impl Import<'_> {
@@ -300,6 +316,15 @@ impl Import<'_> {
         let note = Note { kind, text };
         if !self.notes.contains(&note) {
             self.notes.push(note);
+        }
+    }
+
+    /// Makes the import fail for a setting. The rest is still read, so that the error names all such settings.
+    fn refuse(&mut self, set: &Set, name: &'static str, remedy: &'static str) {
+        let at = set.at.clone();
+        let restriction = Restriction { at, name, remedy };
+        if !self.refused.contains(&restriction) {
+            self.refused.push(restriction);
         }
     }
 
@@ -377,6 +402,7 @@ fn translate<'c>(
         is_director_off: false,
         settings: Vec::new(),
         notes: Vec::new(),
+        refused: Vec::new(),
     };
     // Debian's files have an empty service director on every machine.
     let has_proxy = way != Way::Proxy || root.get("director_mail_servers").is_some();
@@ -396,8 +422,9 @@ fn translate<'c>(
         if has_proxy {
             director::leave_failovers_to_poolmon(&mut import, &listeners);
         }
-        login::import(&mut import);
-        listeners.extend(ports::import(&mut import));
+        restrictions::of_logins(&mut import);
+        let access = login::import(&mut import);
+        listeners.extend(ports::import(&mut import, &access));
         listeners.extend(routed::import(&mut import));
     } else {
         names::warn_of_lmtp_format(&mut import);
@@ -417,6 +444,9 @@ fn unread_notes(name: &str, conf: &Conf, source: Source<'_>) -> Vec<Note> {
 
 fn import(name: &str, conf: &Conf, way: Way, source: Source<'_>) -> Result<Imported, ImportError> {
     let (mut import, listeners) = translate(name, conf, way)?;
+    if !import.refused.is_empty() {
+        return Err(ImportError::Restrictions(import.refused));
+    }
     if let Source::Refused(reason) = source {
         let kind = NoteKind::Notice;
         let text = format!("{name}: doveconf rejects it, so Homing has read it without: {reason}");

@@ -22,6 +22,10 @@ const HARMLESS_FIELDS: [&str; 8] = [
 /// How the names of settings and sections begin that check logins outside a passdb's own section.
 const CHECKING: [&str; 4] = ["passdb", "oauth2", "auth_policy", "auth_ssl"];
 
+/// Settings by which auth rejects names that a backend may accept. Without a passdb for master users it rejects each
+/// name with the separator.
+const RESTRICTING_NAMES: [&str; 2] = ["auth_master_user_separator", "auth_username_chars"];
+
 /// Why Dovecot's auth must still be asked. No variant has a value that could be a password.
 pub(super) enum Reason {
     /// A passdb does more than accept every password.
@@ -94,12 +98,15 @@ fn may_check(name: &str, value: &str) -> bool {
     match name.strip_prefix("auth_mechanisms") {
         Some("") => !value.split([' ', '\t', ',']).all(sends_password),
         Some(item) => value != "no" && !sends_password(item.trim_start_matches(['_', '/'])),
+        // Without auth Homing offers the backends' SCRAM, and does so without TLS too.
+        None if name == "ssl" => value == "required",
+        None if RESTRICTING_NAMES.contains(&name) => !value.is_empty(),
         None => value != "no" && CHECKING.iter().any(|start| name.starts_with(start)),
     }
 }
 
 /// In Dovecot 2.4 a passdb's name is its default driver.
-fn driver(passdb: &Section) -> &str {
+pub(super) fn driver(passdb: &Section) -> &str {
     let written = passdb.peek("driver").or(passdb.peek("passdb_driver"));
     written.unwrap_or(&passdb.name)
 }

@@ -4,11 +4,11 @@ use homing_mail::routed::RoutedProtocol;
 
 use super::conf::Section;
 use super::listeners::{
-    DisabledService, Found, addresses, parse_mode, place, socket_keys, this_machine,
+    DisabledService, Found, addresses, is_on, parse_mode, place, socket_keys, this_machine,
 };
-use super::{Import, NoteKind, login, ports, write};
-use crate::ListenerKind;
+use super::{Import, NoteKind, login, ports, restrictions, write};
 use crate::listening::listener::DEFAULT_MODE;
+use crate::{Haproxy, ListenerKind};
 
 /// Where the operator is asked to put a password that stands in Dovecot's configuration itself.
 const PASSWORD_FILE: &str = "/etc/homing/doveadm-password";
@@ -103,8 +103,7 @@ fn on_tcp(
     let trusted = import.root.find("login_trusted_networks");
     let trusted = trusted.map(|set| login::networks(&set.value));
     let trusted = trusted.unwrap_or_default();
-    let is_yes = |key: &str| section.get(key) == Some("yes");
-    if is_yes("haproxy") {
+    if is_on(section, "haproxy") {
         let text = format!(
             "{was}: haproxy = yes: Homing reads no PROXY header there, so it stays with Dovecot"
         );
@@ -112,15 +111,18 @@ fn on_tcp(
         return Vec::new();
     }
     let mut found = Vec::new();
-    for item in addresses(import.root, section) {
-        if let Some((ip, address)) = place(import, &was, item, port) {
-            let allow = write::list(&format!("{} {trusted}", this_machine(ip)));
-            let ssl = is_yes("ssl").then_some(true);
-            let keys = write::mail_keys(Some(&address), false, ssl);
+    for item in addresses(import.root, service, section) {
+        if let Some((ip, address)) = place(import, &was, &item, port) {
+            let keys = write::PortKeys {
+                haproxy: Haproxy::No,
+                ssl: is_on(section, "ssl").then_some(true),
+                allow: &format!("{} {trusted}", this_machine(ip)),
+                needs_certificate: false,
+            };
             found.push(Found {
                 kind: ListenerKind::Routed(protocol),
                 was: was.clone(),
-                keys: format!("{keys}allow = {allow}\n"),
+                keys: keys.at(&address),
             });
         }
     }
@@ -211,6 +213,7 @@ fn quota_settings(import: &mut Import<'_>, port: Option<u16>) {
 
 /// The password itself is never copied: the result is printed, and is readable by all.
 fn doveadm_settings(import: &mut Import<'_>) {
+    restrictions::of_doveadm(import);
     let set = import.root.find("doveadm_port");
     if let Some(Ok(port @ 1..)) = set.map(|set| set.value.parse::<u16>()) {
         import

@@ -1,32 +1,35 @@
 //! The rights that Dovecot gives to single networks, such as that of a webmail: passwords without TLS, and no penalty.
 
-use std::net::IpAddr;
-
 use ipnet::IpNet;
 
 use super::conf::Section;
 use super::listeners::parse_mode;
-use super::{Import, NoteKind, login};
+use super::login::{self, parse_network};
+use super::{Import, NoteKind, cleartext};
 use crate::key;
 
 const TRUSTED: &str = "login_trusted_networks gives two rights in Dovecot. login_plain_networks has one of them: passwords \
                        without TLS. Take it out if all who come from there use TLS";
 
-/// Writes `login_plain_networks` and `mail_unlimited_networks`.
-pub(super) fn import(import: &mut Import<'_>) {
+/// Writes `login_plain_networks` and `mail_unlimited_networks`. Returns the former, with blanks between its items.
+pub(super) fn import(import: &mut Import<'_>) -> String {
     let mut plain = Vec::new();
     let trusted = import.root.find(key::login_trusted_networks.name);
     // An invalid list has its note already.
     if let Some(set) = trusted.filter(|_| import.has(key::login_trusted_networks)) {
         let networks = login::networks(&set.value);
-        import.note(NoteKind::Notice, format!("{}: {TRUSTED}", set.at));
+        if cleartext::is_accepted_from_trusted(import) {
+            import.note(NoteKind::Notice, format!("{}: {TRUSTED}", set.at));
+            plain.push(networks.clone());
+        }
         without_penalty(import, &networks);
-        plain.push(networks);
     }
     plain.extend(cleartext_remotes(import));
+    let plain = plain.join(" ");
     if !plain.is_empty() {
-        import.carry(key::login_plain_networks, &plain.join(" "));
+        import.carry(key::login_plain_networks, &plain);
     }
+    plain
 }
 
 /// The networks of the `remote` filters that allow passwords without TLS.
@@ -35,22 +38,39 @@ fn cleartext_remotes(import: &mut Import<'_>) -> Vec<String> {
     let mut networks = Vec::new();
     for remote in root.of_kind("remote") {
         let requires_tls = remote.peek("ssl").or(root.peek("ssl")) == Some("required");
-        let permission = login::ALLOWING_CLEARTEXT
-            .iter()
-            .filter(|(name, value)| remote.peek(name) == Some(*value))
-            .find_map(|(name, _)| remote.settings.get(*name));
-        let is_network = parse_network(&remote.name).is_some();
-        if let Some(set) = permission.filter(|_| is_network && !requires_tls) {
+        let (Some((set, true)), Some(network), false) = (
+            cleartext::permission(remote),
+            parse_network(&remote.name),
+            requires_tls,
+        ) else {
+            continue;
+        };
+        let (at, name) = (&set.read().at, &remote.name);
+        if has_exception(root, network) {
             let text = format!(
-                "{}: remote {} may send passwords without TLS, so it is in login_plain_networks",
-                set.read().at,
-                remote.name
+                "{at}: remote {name} may send passwords without TLS, but another filter may demand TLS of some of its \
+                 clients. Add the others to login_plain_networks"
+            );
+            import.note(NoteKind::Dropped, text);
+        } else {
+            let text = format!(
+                "{at}: remote {name} may send passwords without TLS, so it is in login_plain_networks"
             );
             import.note(NoteKind::Notice, text);
-            networks.push(login::networks(&remote.name));
+            networks.push(login::networks(name));
         }
     }
     networks
+}
+
+/// Whether a filter that demands TLS may apply to a client of this network.
+fn has_exception(root: &Section, network: IpNet) -> bool {
+    let is_elsewhere = |scope: &Section| {
+        let other = parse_network(&scope.name).filter(|_| scope.kind == "remote");
+        other.is_some_and(|other| !other.contains(&network) && !network.contains(&other))
+    };
+    let mut scopes = root.scopes().into_iter();
+    scopes.any(|scope| cleartext::is_rejected_by(scope) && !is_elsewhere(scope))
 }
 
 /// Exempts the trusted `networks` from Homing's penalty, if Dovecot had none. All other clients get it.
@@ -88,10 +108,4 @@ fn without_penalty(import: &mut Import<'_>, networks: &str) {
     if !exempt.is_empty() {
         import.carry(key::mail_unlimited_networks, &exempt.join(" "));
     }
-}
-
-/// A network, or one address.
-fn parse_network(text: &str) -> Option<IpNet> {
-    let address = || text.parse::<IpAddr>().ok().map(IpNet::from);
-    text.parse().ok().or_else(address)
 }

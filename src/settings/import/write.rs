@@ -4,6 +4,7 @@ use std::fmt::Write;
 
 use super::listeners::Found;
 use super::{Import, NoteKind};
+use crate::Haproxy;
 
 /// Longest comment line.
 const WIDTH: usize = 98;
@@ -69,12 +70,36 @@ pub(super) fn path_keys(path: &str, mode: u32) -> String {
     key("path", path) + &key("mode", &format!("{mode:04o}"))
 }
 
-/// Without an address a listener has the usual ports. `ssl` is only needed where the port says otherwise.
-pub(super) fn mail_keys(address: Option<&String>, haproxy: bool, ssl: Option<bool>) -> String {
-    let address = address.map(|address| key("address", address));
-    let haproxy = haproxy.then(|| "haproxy = true\nhaproxy_secured = true\n".to_owned());
-    let ssl = ssl.map(|ssl| format!("ssl = {ssl}\n"));
-    [address, haproxy, ssl].into_iter().flatten().collect()
+/// The keys of a listener for mail clients or servers, but for its address.
+pub(super) struct PortKeys<'a> {
+    pub(super) haproxy: Haproxy,
+    /// Only needed where the port says otherwise.
+    pub(super) ssl: Option<bool>,
+    /// Networks, with blanks between them. Empty: everybody may connect.
+    pub(super) allow: &'a str,
+    pub(super) needs_certificate: bool,
+}
+
+impl PortKeys<'_> {
+    /// The lines of the listener at this address.
+    pub(super) fn at(&self, address: &str) -> String {
+        let mut keys = key("address", address);
+        keys += match self.haproxy {
+            Haproxy::No => "",
+            Haproxy::Named => "haproxy = true\n",
+            Haproxy::Secured => "haproxy = true\nhaproxy_secured = true\n",
+        };
+        if let Some(ssl) = self.ssl {
+            let _ = writeln!(keys, "ssl = {ssl}");
+        }
+        if !self.allow.is_empty() {
+            let _ = writeln!(keys, "allow = {}", list(self.allow));
+        }
+        if self.needs_certificate {
+            keys += &key("client_certificate", "required");
+        }
+        keys
+    }
 }
 
 /// A text that may stand in a comment, which TOML does not let control characters do.

@@ -52,6 +52,7 @@ mod good;
 mod health;
 mod http;
 mod importing;
+mod importing_access;
 mod importing_logins;
 mod importing_passdbs;
 mod importing_sockets;
