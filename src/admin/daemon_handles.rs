@@ -89,6 +89,7 @@ impl DaemonHandles {
             reads_login_uids: true,
             paces: true,
             flushes_ranges: true,
+            reads_long_ranges: true,
             health_floor: Some(self.user_table.config().load().health_floor),
             is_mail_only: serves_only_mail(&self.user_table.config().load()),
             has_homes: !self.user_table.homes.is_idle(&self.user_table.snapshot()),

@@ -35,6 +35,8 @@ pub struct Features {
     pub paces: bool,
     /// `HOST-RESET-USERS` may name a range of backends.
     pub flushes_ranges: bool,
+    /// The line of `DisableBackends` may be as long as that of a restore.
+    pub reads_long_ranges: bool,
     /// The daemon's `health_floor`.
     pub health_floor: Option<u32>,
     /// The daemon serves mail clients, and has no listener for Dovecot's processes.

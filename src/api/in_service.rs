@@ -16,10 +16,12 @@ pub fn tags_in_service(backends: &[Host]) -> BTreeSet<Vec<u8>> {
     serving.map(|backend| backend.tag.clone()).collect()
 }
 
-/// Whether a backend has users, although no backend of its tag takes any.
-pub fn has_stranded_users(backends: &[Host], id: BackendId) -> bool {
-    let own = backends.iter().find(|backend| backend.id == id);
-    own.is_some_and(|own| own.users > 0 && !tags_in_service(backends).contains(&own.tag))
+/// The backends that have users, although no backend of their tag takes any.
+pub fn with_stranded_users(backends: &[Host]) -> BTreeSet<BackendId> {
+    let in_service = tags_in_service(backends);
+    let is_stranded = |backend: &&Host| backend.users > 0 && !in_service.contains(&backend.tag);
+    let stranded = backends.iter().filter(is_stranded);
+    stranded.map(|backend| backend.id).collect()
 }
 
 /// The tags that a change has left without such a backend.

@@ -195,6 +195,8 @@ impl Steps {
 
 impl Conversation for Steps {
     type Fault = Aborted;
+    /// A batch needs no connections here. Half of the ring's queue stays free for health checks and other operators.
+    const MAX_RANGE_BATCH: usize = homing_core::ring::MAX_REQUESTS / 2;
 
     async fn ask(&mut self, command: &Command) -> Result<Response, Aborted> {
         self.send(Progress::Step(command.clone()));

@@ -1,6 +1,6 @@
 //! Changes of one backend.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
 
 use schemars::JsonSchema;
@@ -9,12 +9,14 @@ use serde::{Deserialize, Serialize};
 use super::Operation;
 use super::conversation::Conversation;
 use super::drain::{DrainBody, Pace};
+use super::restore::RestoredStep;
 use super::sessions::Ended;
 use crate::Response;
 use crate::documents::lossy;
+use crate::dump::Step;
 use crate::http::addresses::{explicit_name, listed_name};
 use crate::http::{Arguments, Document, Problem};
-use crate::in_service::{left_without, tags_in_service};
+use crate::in_service::{left_without, tags_in_service, takes_users};
 use crate::names::WrittenName;
 use homing_wire::admin::{Command, DrainRow, MAX_WEIGHT, Reply, Weight};
 use homing_wire::identity::BackendId;
@@ -239,6 +241,47 @@ async fn change<C: Conversation>(
         ended,
         tags_without_backend: left.iter().map(|tag| lossy(tag)).collect(),
     })
+}
+
+/// Takes backends down, and returns the reply for each. The backends are listed twice in all, and the ring agrees on a
+/// whole batch in one round.
+pub async fn take_down<C: Conversation>(
+    proxy: &mut C,
+    backends: &[BackendId],
+) -> Result<Vec<Done>, C::Fault> {
+    let before = proxy.hosts().await?;
+    let mut responses = Vec::new();
+    for batch in backends.chunks(proxy.batch_size(C::MAX_RANGE_BATCH)?) {
+        let commands = Vec::from_iter(batch.iter().copied().map(Command::HostDown));
+        for (&backend, response) in batch.iter().zip(proxy.ask_batch(&commands).await?) {
+            // A client that resumes the operation must not undo an `enable` by sending the command again.
+            proxy.restored(&RestoredStep {
+                step: Step::Down(backend),
+                name: None,
+                response: Some(response.clone()),
+            })?;
+            responses.push(response);
+        }
+    }
+    // The changes are made, whatever comes of this question.
+    let mut left = match proxy.hosts().await {
+        Ok(after) => BTreeSet::from_iter(left_without(&tags_in_service(&before), &after)),
+        Err(_) => BTreeSet::new(),
+    };
+    let serving = before.iter().filter(|backend| takes_users(backend));
+    let tags = BTreeMap::from_iter(serving.map(|backend| (backend.id, &backend.tag)));
+    // Backwards, since the reply for a tag's last backend names the tag.
+    let replies = backends.iter().zip(responses).rev();
+    let mut replies = Vec::from_iter(replies.map(|(backend, response)| {
+        let tag = tags.get(backend).and_then(|tag| left.take(*tag));
+        Done {
+            address: backend.to_string(),
+            ended: Ended::of(response),
+            tags_without_backend: Vec::from_iter(tag.map(|tag| lossy(&tag))),
+        }
+    }));
+    replies.reverse();
+    Ok(replies)
 }
 
 async fn up<C: Conversation>(

@@ -22,6 +22,8 @@ pub trait Conversation: Send {
     const COUNTS_BEFORE: u32 = 12;
     /// Most commands for [`Conversation::ask_batch`].
     const MAX_BATCH: usize = 32;
+    /// The same for a range of backends. Each batch has the hash ring built anew, which takes time for every backend.
+    const MAX_RANGE_BATCH: usize = Self::MAX_BATCH;
 
     /// Sends a command and waits for its response.
     fn ask(
@@ -35,6 +37,12 @@ pub trait Conversation: Send {
         &mut self,
         commands: &[Command],
     ) -> impl Future<Output = Result<Vec<Response>, Self::Fault>> + Send;
+
+    /// The size of a batch at this proxy: `most`, but Dovecot's director takes one command at a time.
+    fn batch_size(&mut self, most: usize) -> Result<usize, Self::Fault> {
+        let is_homing = self.features()?.is_homing;
+        Ok(if is_homing { most } else { 1 })
+    }
 
     /// What the proxy may be asked. A proxy hangs up on a command that it does not know.
     fn features(&mut self) -> Result<Features, Self::Fault>;
@@ -52,7 +60,7 @@ pub trait Conversation: Send {
     /// Tells the operator something that does not end the operation.
     fn remark(&mut self, _text: &str) {}
 
-    /// Shows the operator a step of a restore at once, since the restore may be interrupted.
+    /// Tells the client of a change of a batch at once, since the operation may be interrupted.
     fn restored(&mut self, _step: &RestoredStep) -> Result<(), Self::Fault> {
         Ok(())
     }

@@ -1,12 +1,14 @@
 //! Backends leave the service, and their users move at once.
 
+use std::collections::BTreeSet;
+use std::ops::Bound::Excluded;
+
 use serde::{Deserialize, Serialize};
 
-use super::backends::{BackendChange, ChangeBackend, Done, warnings};
+use super::backends::{Done, take_down, warnings};
 use super::flush::{Flush, FlushOptions, FlushUsers, flush_range};
 use super::{Conversation, Operation};
 use crate::Response;
-use homing_wire::admin::Host;
 use homing_wire::identity::BackendId;
 
 /// Takes backends down, and then flushes them. All go down first, so that no user moves from one to another. A range
@@ -25,14 +27,11 @@ pub struct DisableBackends {
 
 impl Operation for DisableBackends {
     /// The flush of each backend. If any has not gone down, nobody moves, and the error has the reply for each.
+    /// Only the first flush is sure to have [`Flush::before`], and only the last one [`Flush::after`].
     type Reply = Result<Vec<Flush>, Vec<Done>>;
 
     async fn run<C: Conversation>(&self, proxy: &mut C) -> Result<Self::Reply, C::Fault> {
-        let mut replies = Vec::new();
-        for &backend in &self.backends {
-            let change = BackendChange::Down;
-            replies.push(ChangeBackend { backend, change }.run(proxy).await?);
-        }
+        let replies = take_down(proxy, &self.backends).await?;
         if replies.iter().any(|done| done.ended.reply != Response::OK) {
             return Ok(Err(replies));
         }
@@ -42,9 +41,10 @@ impl Operation for DisableBackends {
             proxy.remark(&format!("{}: down", done.address));
         }
         let listed = proxy.hosts().await?;
+        let ids = BTreeSet::from_iter(listed.iter().map(|row| row.id));
         let are_neighbours = |first: &BackendId, next: &BackendId| {
-            let is_between = |row: &Host| *first < row.id && row.id < *next;
-            self.flushes_ranges && first < next && !listed.iter().any(is_between)
+            let between = (Excluded(*first), Excluded(*next));
+            self.flushes_ranges && first < next && ids.range(between).next().is_none()
         };
         let mut flushes = Vec::new();
         for range in Vec::from_iter(self.backends.chunk_by(are_neighbours)) {

@@ -149,7 +149,8 @@ impl FlushUsers {
 }
 
 /// Empties backends that are down in one flush. They are sorted, and no other backend has an address between them.
-/// Returns the result for each.
+/// Returns the result for each. The first has the list of backends before the flush, and the last the one after it: a
+/// copy in each would grow with the square of the range.
 pub(super) async fn flush_range<C: Conversation>(
     proxy: &mut C,
     backends: &[BackendId],
@@ -172,15 +173,22 @@ pub(super) async fn flush_range<C: Conversation>(
     };
     let flushes = all.into_iter().zip(backends).map(|(ended, &backend)| {
         let mut flush = Flush {
-            before: before.to_vec(),
-            after: after.clone(),
+            before: Vec::new(),
+            after: Vec::new(),
             ended,
             sessions_fixed: None,
         };
         flush.add_fixed(fixed.at(backend));
         flush
     });
-    Ok(flushes.collect())
+    let mut flushes = Vec::from_iter(flushes);
+    if let Some(first) = flushes.first_mut() {
+        first.before = before.to_vec();
+    }
+    if let Some(last) = flushes.last_mut() {
+        last.after = after;
+    }
+    Ok(flushes)
 }
 
 async fn hosts_after<C: Conversation>(ended: &Ended, proxy: &mut C) -> Result<Vec<Host>, C::Fault> {

@@ -75,7 +75,7 @@ pub struct RestoreBackends {
     pub dry_run: bool,
 }
 
-/// A step of a restore that has ended.
+/// A step of a restore that has ended, or a backend of a range that has gone down.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestoredStep {
     /// The difference, and its remedy.
@@ -130,11 +130,7 @@ impl Operation for RestoreBackends {
     async fn run<C: Conversation>(&self, proxy: &mut C) -> Result<Self::Reply, C::Fault> {
         let now = hosts(proxy).await?;
         let all = self.dump.steps(&now, self.remove_others);
-        // Dovecot's director takes one command at a time.
-        let most = match proxy.features()?.is_homing {
-            true => C::MAX_BATCH,
-            false => 1,
-        };
+        let most = proxy.batch_size(C::MAX_BATCH)?;
         let command = |step: &Step| step.command().filter(|_| !self.dry_run);
         let mut steps = Vec::new();
         while steps.len() < all.len() {

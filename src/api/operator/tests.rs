@@ -19,7 +19,7 @@ use super::suspensions::SuspendUser;
 use super::users::{KickUser, Kicked};
 use crate::dump::Dump;
 use crate::features::Features;
-use crate::in_service::has_stranded_users;
+use crate::in_service::with_stranded_users;
 use crate::names::WrittenName;
 use crate::response::{ReadError, Response};
 use homing_core::Mono;
@@ -351,7 +351,7 @@ fn a_suspension_names_older_proxies_and_counts_the_sessions_that_dovecot_lists()
 fn nobody_moves_unless_all_backends_have_gone_down() {
     let mut proxy = Scripted::new(|said: &[String]| match said.len() {
         2 => Some("OK"),
-        5 => Some("NOTFOUND"),
+        3 => Some("NOTFOUND"),
         _ => Some(UP),
     });
     let disable = DisableBackends {
@@ -387,8 +387,34 @@ fn only_a_client_that_knows_the_flush_of_a_range_is_told_of_one() {
     let (flushes, sent) = disable_both(&old.replace('}', r#","flushes_ranges":true}"#));
     assert_eq!(sent.matches("HOST-RESET-USERS").count(), 1, "{sent}");
     assert!(sent.contains("to=10.0.0.2"), "{sent}");
-    let is_open = |last| has_stranded_users(&flushes[1].after, [10, 0, 0, last].into());
+    let is_open = |last| with_stranded_users(&flushes[1].after).contains(&[10, 0, 0, last].into());
     assert_eq!([is_open(1), is_open(2)], [true, false]);
+}
+
+#[test]
+fn the_questions_and_the_reply_of_a_disabled_range_are_linear_in_its_size() {
+    let cost = |count: u8| {
+        let row = |last| format!("10.0.0.{last}\t100\t0\tt\tD\t5\n");
+        let list: &'static str = String::from_iter((1..=count).map(row)).leak();
+        let mut proxy = Scripted::new(|said: &[String]| match said.last()?.as_str() {
+            "HOST-LIST" => Some(list),
+            "HOST-DOWN" | "HOST-RESET-USERS" => Some("OK"),
+            _ => Some("OK\t0"),
+        });
+        let disable = DisableBackends {
+            backends: Vec::from_iter((1..=count).map(|last| [10, 0, 0, last].into())),
+            verbose: false,
+            flushes_ranges: true,
+        };
+        let flushes = block_on(disable.run(&mut proxy)).expect("a reply").unwrap();
+        assert_eq!(flushes.len(), usize::from(count));
+        let lists = proxy.said.iter().filter(|word| *word == "HOST-LIST");
+        let rows = flushes
+            .iter()
+            .map(|flush| flush.before.len() + flush.after.len());
+        [lists.count(), rows.sum()]
+    };
+    assert_eq!([cost(20), cost(200)], [[4, 40], [4, 400]]);
 }
 
 /// Each answer of the script takes a second.

@@ -15,9 +15,10 @@ use homing_wire::line::{TooLong, strip_cr};
 
 /// Bytes that may wait to be worked on: some hundred commands. More are left in the socket.
 const INPUT_MAX: usize = 16 * 1024;
-/// The start of the only line that may be longer than [`MAX_LINE`].
+/// The starts of the only lines that may be longer than [`MAX_LINE`].
 const RESTORE: &[u8] = b"HOMING-REQUEST\t{\"RestoreBackends\":";
-/// Longest line of a restore: some 4,000 backends.
+const DISABLE: &[u8] = b"HOMING-REQUEST\t{\"DisableBackends\":";
+/// Longest such line: a restore of some 4,000 backends.
 const MAX_RESTORE: usize = 256 * 1024;
 
 /// Why a client is sent away, without a reply. The client is at fault.
@@ -77,9 +78,24 @@ impl Default for Session {
 impl Session {
     /// Most bytes of a line that has this start, LF included.
     pub fn line_limit(start: &[u8]) -> usize {
-        match start.starts_with(RESTORE) {
-            true => MAX_RESTORE,
-            false => MAX_LINE,
+        if start.starts_with(RESTORE) || start.starts_with(DISABLE) {
+            MAX_RESTORE
+        } else {
+            MAX_LINE
+        }
+    }
+
+    /// [`Session::line_limit`] at a daemon with these features.
+    pub fn line_limit_at(start: &[u8], features: &crate::features::Features) -> usize {
+        let is_known = if start.starts_with(DISABLE) {
+            features.reads_long_ranges
+        } else {
+            features.reads_dumps
+        };
+        if is_known {
+            Session::line_limit(start)
+        } else {
+            MAX_LINE
         }
     }
 

@@ -37,7 +37,10 @@ pub(crate) fn range(first: IpAddr, last: IpAddr, a: &str, b: &str) -> Result<Vec
         return Err(format!("IP addresses reversed: {a}-{b}"));
     }
     if low >> bits != high >> bits {
-        return Err(format!("IP address range too large: {a}-{b}"));
+        let prefix = if first.is_ipv4() { 24 } else { 112 };
+        return Err(format!(
+            "The range {a}-{b} crosses a /{prefix} boundary: write one range for each /{prefix}"
+        ));
     }
     Ok((low..=high)
         .map(|n| match first {

@@ -332,9 +332,12 @@ fn backends() {
     );
     check_backends(
         "'10.0.0.1-10.0.1.1'",
-        "IP address range too large: 10.0.0.1-10.0.1.1",
+        "The range 10.0.0.1-10.0.1.1 crosses a /24 boundary: write one range for each /24",
     );
-    check_backends("'::1-::1:0:1'", "IP address range too large: ::1-::1:0:1");
+    check_backends(
+        "'::1-::1:0:1'",
+        "The range ::1-::1:0:1 crosses a /112 boundary",
+    );
     check_backends(
         "'10.0.0.1-::1'",
         "IP address family mismatch: 10.0.0.1 vs ::1",

@@ -12,6 +12,7 @@ use crate::print::is_for_people;
 use homing_api::Response;
 use homing_api::names::WrittenName;
 use homing_api::operator::backends::{self, BackendChange, ChangeBackend};
+use homing_api::operator::conversation::block_on;
 use homing_wire::admin::Reply;
 use homing_wire::identity::BackendId;
 
@@ -56,6 +57,11 @@ impl Changes {
         backends: &[BackendId],
         change: BackendChange,
     ) -> Result<Changes, Failure> {
+        if matches!(change, BackendChange::Down) && backends.len() > 1 {
+            client.report_invocation()?;
+            let replies = block_on(backends::take_down(client, backends))?;
+            return Changes::of(backends, &change, replies.into_iter().map(Ok));
+        }
         let replies = backends.iter().map(|&backend| {
             let change = change.clone();
             client.run(&ChangeBackend { backend, change })

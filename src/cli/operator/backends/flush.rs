@@ -1,5 +1,6 @@
 //! `flush`, `backend rebalance` and `backend disable`: users move to where they belong.
 
+use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 
 use super::changes::{Changes, judge};
@@ -13,7 +14,7 @@ use crate::operator::display::sessions;
 use crate::operator::failure::{Code, Failure, Outcome};
 use crate::operator::{Done, connect};
 use homing_api::Response;
-use homing_api::in_service::has_stranded_users;
+use homing_api::in_service::with_stranded_users;
 use homing_api::operator::backends::BackendChange;
 use homing_api::operator::disable::DisableBackends;
 use homing_api::operator::drain::Pace;
@@ -85,9 +86,7 @@ pub(crate) fn disable(common: &AdminOptions, target: &Target<'_>) -> Done {
     };
     match client.run(&request)? {
         Ok(flushes) => {
-            for (&backend, flush) in request.backends.iter().zip(&flushes) {
-                warn_if_open(backend, flush);
-            }
+            warn_of_open(&request.backends, &flushes);
             let targets = request.backends.into_iter().map(Some);
             print(common, &mut client, targets.zip(flushes).collect())
         }
@@ -100,8 +99,13 @@ pub(crate) fn disable(common: &AdminOptions, target: &Target<'_>) -> Done {
 }
 
 /// Warns if a tag's last backend has kept its users. Only an older proxy with fencing calls that a success.
-fn warn_if_open(backend: BackendId, flush: &Flush) {
-    if flush.ended.reply == Response::OK && has_stranded_users(&flush.after, backend) {
+fn warn_of_open(backends: &[BackendId], flushes: &[Flush]) {
+    let stranded = flushes.last().map(|last| with_stranded_users(&last.after));
+    let stranded = stranded.unwrap_or_default();
+    let is_open = |(backend, flush): &(&BackendId, &Flush)| {
+        flush.ended.reply == Response::OK && stranded.contains(*backend)
+    };
+    for (backend, _) in backends.iter().zip(flushes).filter(is_open) {
         eprintln!(
             "homing: warning: {backend} still has users, who can log in there: an older Homing keeps the users of a \
              tag's last backend. Repeat the command at an upgraded proxy"
@@ -154,9 +158,17 @@ fn print(
 fn rows_of(mut flushes: Vec<(Option<BackendId>, Flush)>) -> Vec<Flushed> {
     let before = flushes.first().map(|(_, flush)| flush.before.clone());
     let after = flushes.last().map(|(_, flush)| flush.after.clone());
-    for (_, flush) in &mut flushes {
-        flush.before = before.clone().unwrap_or_default();
-        flush.after = after.clone().unwrap_or_default();
+    let lists = [before, after].map(Option::unwrap_or_default);
+    let by_id = lists
+        .each_ref()
+        .map(|rows| BTreeMap::from_iter(rows.iter().map(|row| (row.id, row))));
+    for (target, flush) in &mut flushes {
+        [flush.before, flush.after] = match *target {
+            Some(backend) => by_id
+                .each_ref()
+                .map(|rows| Vec::from_iter(rows.get(&backend).copied().cloned())),
+            None => lists.clone(),
+        };
     }
     let rows = |(target, flush): &(Option<BackendId>, Flush)| flush.of_each(*target);
     flushes.iter().flat_map(rows).collect()

@@ -36,7 +36,8 @@ pub(crate) fn target<'a>(
     };
     let mut client = connect(common)?;
     let all = client.hosts()?;
-    let is_backend = |id: &BackendId| all.iter().any(|backend| backend.id == *id);
+    let ids = BTreeSet::from_iter(all.iter().map(|backend| backend.id));
+    let is_backend = |id: &BackendId| ids.contains(id);
     let chosen = Vec::from_iter(range.into_iter().map(BackendId::new).filter(is_backend));
     if chosen.is_empty() {
         return Err(Failure::not_found(format!(
@@ -67,6 +68,7 @@ pub(crate) fn target<'a>(
 
 /// The first tag of which less than `floor` percent would be left in service without `leaving`, in words.
 fn shortage(all: &[Host], leaving: &[BackendId], floor: u32) -> Option<String> {
+    let leaving = BTreeSet::from_iter(leaving.iter().copied());
     let serving = || all.iter().filter(|backend| takes_users(backend));
     let concerned = serving().filter(|backend| leaving.contains(&backend.id));
     let tags = BTreeSet::from_iter(concerned.map(|backend| &backend.tag));

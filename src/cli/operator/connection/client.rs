@@ -137,10 +137,7 @@ impl Client {
         self.report_invocation()?;
         let features = self.known_features()?.unwrap_or_default();
         let line = request.line();
-        let limit = match features.reads_dumps {
-            true => Session::line_limit(&line),
-            false => MAX_LINE,
-        };
+        let limit = Session::line_limit_at(&line, &features);
         if !features.runs_operations || line.len() >= limit {
             return block_on(operation.run(self));
         }
