@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::answer_encoding::decode;
 use crate::homes::{HomesReport, ProxyHomes};
+use crate::outcome::RingQuery;
 use crate::released;
 use crate::verdict::{TierEvidence, UnknownProxy};
 use homing_core::wording::Wording;
@@ -27,6 +28,9 @@ pub const MAX_SESSIONS: usize = 1000;
 pub(crate) const MAX_ROW_BYTES: usize = 256 * 1024;
 /// Most bytes of that report, with its few other fields.
 const MAX_REPORT_BYTES: usize = MAX_ROW_BYTES + 1024;
+/// Most bytes of a proxy's settings, once expanded. A file has up to 4 MiB and its variables as much again, ranges are
+/// written out, and one table can make four listeners.
+const MAX_SETTINGS_BYTES: usize = 32 << 20;
 /// What a text says in place of "no session" where Dovecot's login processes may have some.
 pub const UNLISTED_SESSIONS: &str = "Sessions at Dovecot's login processes are not listed here: run \
                                      `doveadm proxy list` on those hosts";
@@ -225,7 +229,11 @@ impl Progress {
 
 /// The answers to one query, as far as they have come.
 #[derive(Debug)]
-pub struct Answers(BTreeMap<MemberId, Progress>);
+pub struct Answers {
+    proxies: BTreeMap<MemberId, Progress>,
+    /// Most bytes of one answer.
+    limit: usize,
+}
 
 impl Answers {
     /// `proxies`: all of the ring, each with false if it cannot answer.
@@ -234,38 +242,52 @@ impl Answers {
             true => (proxy, Progress::Reading(0, Vec::new())),
             false => (proxy, Progress::Over(Err(NoAnswer::Unsupported))),
         };
-        Answers(proxies.iter().map(begin).collect())
+        Answers {
+            proxies: proxies.iter().map(begin).collect(),
+            limit: MAX_REPORT_BYTES,
+        }
+    }
+
+    /// As [`Answers::expect`], with room for the answers to this query.
+    pub fn expect_to(query: &RingQuery, proxies: &[(MemberId, bool)]) -> Answers {
+        let mut answers = Answers::expect(proxies);
+        if matches!(query, RingQuery::Settings(_)) {
+            answers.limit = MAX_SETTINGS_BYTES;
+        }
+        answers
     }
 
     /// Takes the next part of an answer. Those of proxies that were not asked are ignored.
     pub fn add(&mut self, part: &AnswerPart) {
-        let Some(progress) = self.0.get_mut(&part.from) else {
+        let Some(progress) = self.proxies.get_mut(&part.from) else {
             return;
         };
         let Progress::Reading(next, bytes) = progress else {
             return;
         };
-        if part.index != *next || bytes.len() + part.bytes.len() > MAX_REPORT_BYTES {
+        if part.index != *next || bytes.len() + part.bytes.len() > self.limit {
             *progress = Progress::Over(Err(NoAnswer::Invalid));
             return;
         }
         *next = next.saturating_add(1);
         bytes.extend_from_slice(&part.bytes);
         if part.is_last {
-            let json = decode(std::mem::take(bytes), MAX_REPORT_BYTES);
+            let json = decode(std::mem::take(bytes), self.limit);
             *progress = Progress::Over(json.ok_or(NoAnswer::Invalid));
         }
     }
 
     /// Whether nothing more is expected.
     pub fn are_complete(&self) -> bool {
-        self.0.values().all(|it| matches!(it, Progress::Over(_)))
+        self.proxies
+            .values()
+            .all(|it| matches!(it, Progress::Over(_)))
     }
 
     /// The proxies whose answers are still expected.
     pub fn awaited(&self) -> impl Iterator<Item = MemberId> {
         let awaited = self
-            .0
+            .proxies
             .iter()
             .filter(|(_, progress)| matches!(progress, Progress::Reading(..)));
         awaited.map(|(proxy, _)| *proxy)
@@ -281,7 +303,7 @@ impl Answers {
     /// The answers that have come, each with its proxy; and the other proxies.
     fn read<T: DeserializeOwned>(self) -> (Vec<(MemberId, T)>, Vec<Unanswered>) {
         let (mut answers, mut unanswered) = (Vec::new(), Vec::new());
-        for (proxy, progress) in self.0 {
+        for (proxy, progress) in self.proxies {
             match progress.read(released::read_answer) {
                 Ok(answer) => answers.push((proxy, answer)),
                 Err(reason) => unanswered.push(Unanswered {
@@ -297,13 +319,13 @@ impl Answers {
     pub fn into_evidence(self, unreachable: &BTreeMap<MemberId, Wall>, now: Wall) -> TierEvidence {
         let mut tier = TierEvidence {
             has_deaf_neighbour: self
-                .0
+                .proxies
                 .values()
                 .any(|progress| matches!(progress, Progress::Over(Err(NoAnswer::Unsupported)))),
             now: now.0,
             ..TierEvidence::default()
         };
-        for (id, progress) in self.0 {
+        for (id, progress) in self.proxies {
             let proxy = proxy_name(id);
             match progress.read(|json| serde_json::from_slice(json)) {
                 Ok(evidence) => tier.proxies.push((proxy, evidence)),

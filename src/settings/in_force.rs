@@ -1,5 +1,7 @@
 //! A configuration as rows, for `homing config show`.
 
+use std::collections::BTreeMap;
+
 use super::schema::table::TABLE;
 use super::{Config, HealthCheck, ListenAddress, Listener};
 
@@ -22,13 +24,17 @@ pub fn in_force(config: &Config) -> Vec<InForce> {
         value: spec.show(config),
         is_default: spec.show(config) == spec.show(&defaults),
     }));
-    let mut add = |name: String, value: String| match rows.iter_mut().find(|row| row.name == name) {
-        Some(row) => row.value = format!("{}, {value}", row.value),
-        None => rows.push(InForce {
-            name,
-            value,
-            is_default: false,
-        }),
+    let mut positions = BTreeMap::new();
+    let mut add = |name: String, value: String| {
+        let position = *positions.entry(name.clone()).or_insert(rows.len());
+        match rows.get_mut(position) {
+            Some(row) => row.value += &format!(", {value}"),
+            None => rows.push(InForce {
+                name,
+                value,
+                is_default: false,
+            }),
+        }
     };
     for listener in &config.listeners {
         add(
@@ -39,13 +45,14 @@ pub fn in_force(config: &Config) -> Vec<InForce> {
     for check in &config.health_checks {
         add(format!("health_check.{}", check.name), check_text(check));
     }
+    let general = config.without_backends();
     for tag in &config.tags {
         for (key, value) in tag.pair_values() {
             if !value.is_empty() {
                 add(format!("tag.{}.{key}", tag.name), value);
             }
         }
-        let own = config.of_tag(&tag.name);
+        let own = general.with_settings_of(tag);
         for spec in TABLE.iter().filter(|spec| tag.sets(spec.name)) {
             add(
                 format!("tag.{}.{}", tag.name, spec.preferred_name),

@@ -7,6 +7,7 @@ use serde_json::json;
 use super::jobs::Jobs;
 use super::setup::Setup;
 use super::{evidence, homes_query, other_names, proxy_report};
+use crate::DaemonHandles;
 use homing_api::answer_encoding::AnswerEncoding;
 use homing_api::outcome::{EvidenceQuery, RingQuery};
 use homing_api::requests::{RingSessions, RingWhy};
@@ -43,7 +44,10 @@ pub(super) fn answer(setup: &Setup, jobs: &Jobs, query: &Query, me: MemberId) {
             let (events, _) = setup.daemon.ring_history.lock().events(0);
             json!(TierEvent::of_proxy(events)).to_string()
         }
-        Ok(RingQuery::Settings(_)) => json!(settings(setup)).to_string(),
+        Ok(RingQuery::Settings(_)) => {
+            // Long lists make megabytes, which would hold up this thread and fill the ring's queues.
+            return jobs.report_to_ring(query.id, AnswerEncoding::Zlib, settings);
+        }
         Ok(RingQuery::Trace(trace)) => {
             json!(trace_lines(setup, trace, query.id.asker, is_own)).to_string()
         }
@@ -55,8 +59,8 @@ pub(super) fn answer(setup: &Setup, jobs: &Jobs, query: &Query, me: MemberId) {
         .send(Message::AnswerQuery(query.id, answer.into_bytes()));
 }
 
-fn settings(setup: &Setup) -> Vec<SettingInForce> {
-    let config = setup.daemon.user_table.config().current();
+fn settings(daemon: &DaemonHandles) -> Vec<SettingInForce> {
+    let config = daemon.user_table.config().current();
     let in_force = with_released_ids(|| homing_settings::in_force(&config));
     let row = |setting: homing_settings::InForce| SettingInForce {
         name: setting.name,

@@ -144,7 +144,10 @@ impl AdminIo {
             QueryEvent::Dropped(number) => self.finish_query(number),
             QueryEvent::Sent(number, proxies) => {
                 if let Some(pending) = self.queries.get_mut(&number) {
-                    pending.answers = Some(Answers::expect(&proxies));
+                    pending.answers = Some(match &pending.purpose {
+                        Purpose::Request { query, .. } => Answers::expect_to(query, &proxies),
+                        Purpose::Verdict => Answers::expect(&proxies),
+                    });
                 }
             }
             QueryEvent::Part(part) => {

@@ -1,5 +1,7 @@
 //! The configuration in force at all proxies, and where they differ.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -63,25 +65,35 @@ impl TierSettings {
         answers: &[(String, Vec<SettingInForce>)],
         unanswered: Vec<Unanswered>,
     ) -> TierSettings {
-        let mut items: Vec<TierSetting> = Vec::new();
-        for row in answers.iter().flat_map(|(_, rows)| rows) {
-            if items.iter().all(|known| known.name != row.name) {
-                items.push(TierSetting::of(&row.name, answers));
-            }
-        }
+        let indexed = Vec::from_iter(answers.iter().map(|(proxy, rows)| ProxyRows {
+            proxy,
+            by_name: rows.iter().map(|row| (row.name.as_str(), row)).collect(),
+        }));
+        let mut seen = BTreeSet::new();
+        let rows = answers.iter().flat_map(|(_, rows)| rows);
+        let items = rows
+            .filter(|row| seen.insert(row.name.as_str()))
+            .map(|row| TierSetting::of(&row.name, &indexed))
+            .collect();
         TierSettings { items, unanswered }
     }
 }
 
+/// The answer of one proxy. Tables can make thousands of rows.
+struct ProxyRows<'a> {
+    proxy: &'a String,
+    by_name: BTreeMap<&'a str, &'a SettingInForce>,
+}
+
 impl TierSetting {
-    fn of(name: &str, answers: &[(String, Vec<SettingInForce>)]) -> TierSetting {
+    fn of(name: &str, answers: &[ProxyRows<'_>]) -> TierSetting {
         let mut setting = TierSetting {
             name: name.to_owned(),
             values: Vec::new(),
             is_default: true,
         };
-        for (proxy, rows) in answers {
-            let row = rows.iter().find(|row| row.name == name);
+        for answer in answers {
+            let (proxy, row) = (answer.proxy, answer.by_name.get(name));
             setting.is_default &= row.is_some_and(|row| row.is_default);
             let value = row.map(|row| row.value.clone()).unwrap_or_default();
             match setting.values.iter_mut().find(|known| known.value == value) {

@@ -65,14 +65,28 @@ impl Config {
     /// The settings by which the backends of a tag are reached: these, with the values of its table. It has no tags,
     /// backends or checks. It is a copy, so make it once for each version of the configuration.
     pub fn of_tag(&self, tag: &str) -> Config {
-        let mut config = Config {
+        let general = self.without_backends();
+        match self.tag(tag) {
+            Some(table) => general.with_settings_of(table),
+            None => general,
+        }
+    }
+
+    /// What all tags start from. The lists that it lacks may be long, so a loop over the tags makes it once.
+    pub(crate) fn without_backends(&self) -> Config {
+        Config {
             tags: Vec::new(),
             director_mail_servers: Vec::new(),
             backend_services: Vec::new(),
             health_checks: Vec::new(),
             ..self.clone()
-        };
-        for (name, items) in self.tag(tag).into_iter().flat_map(|it| &it.own) {
+        }
+    }
+
+    /// A copy in which the settings of a tag replace the global ones.
+    pub(crate) fn with_settings_of(&self, tag: &TagSettings) -> Config {
+        let mut config = self.clone();
+        for (name, items) in &tag.own {
             let spec = table::find(name).expect("it was read by its row");
             spec.replace(&mut config, items);
         }
@@ -81,8 +95,12 @@ impl Config {
 
     /// [`Config::of_tag`] for each tag with settings of its own.
     pub fn own_tags(&self) -> impl Iterator<Item = (&TagSettings, Config)> {
+        let mut general = None;
         let tags = self.tags.iter().filter(|it| it.has_own_settings());
-        tags.map(|it| (it, self.of_tag(&it.name)))
+        tags.map(move |tag| {
+            let general = general.get_or_insert_with(|| self.without_backends());
+            (tag, general.with_settings_of(tag))
+        })
     }
 
     /// The table of a tag.

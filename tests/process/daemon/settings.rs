@@ -8,6 +8,7 @@ use nix::sys::signal::Signal;
 use homing_kit::standalone::homing::{PROGRAM, run};
 use homing_kit::standalone::peer::{HELLO, host};
 use homing_kit::standalone::{EchoAuth, Peer, Site, clock, wait_until};
+use homing_kit::tier::Tier;
 
 const CONFIG: i32 = 78;
 
@@ -195,4 +196,18 @@ fn the_log_level_changes_while_it_runs() {
     wait_until("it is logged at info", || log().contains("reload: done"));
     nix::sys::signal::kill(pid, Signal::SIGTERM).unwrap();
     assert!(homing_kit::standalone::homing::wait_end(&mut child).success());
+}
+
+#[test]
+fn the_configuration_of_a_large_file_is_shown_for_all_proxies() {
+    let network = |number: u32| format!("10.{}.{}.0/24", number >> 8, number & 255);
+    let networks = Vec::from_iter((0..0x1_0000).map(network)).join(" ");
+    assert!(networks.len() > 900_000);
+    let builder = Tier::builder().proxies(2).imap_backends(1);
+    let tier = builder
+        .set("login_plain_networks", &format!("'{networks}'"))
+        .start();
+    let shown = tier.answer(0, &["config", "show"]);
+    let is_equal = shown.contains(&format!("login_plain_networks = \"{networks}\"\n"));
+    assert!(is_equal, "{}", &shown[..shown.len().min(2000)]);
 }
