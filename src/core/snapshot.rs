@@ -1,7 +1,7 @@
 //! What lookups read and rarely changes: backends, hash rings, ring state. One immutable value
 //! with a generation; the ring's machine is the only one that makes new ones.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -237,6 +237,16 @@ impl Snapshot {
     pub fn host_name(&self, backend: BackendId) -> Option<Box<str>> {
         let mut backends = self.backends.iter().flatten();
         backends.find(|it| it.id == backend)?.name.clone()
+    }
+
+    /// The name of each backend's tag; empty for none.
+    pub fn tags_by_backend(&self) -> BTreeMap<BackendId, &[u8]> {
+        let names = BTreeMap::from_iter(self.tags.iter().map(|(name, tag)| (*tag, &**name)));
+        let name = |tag: TagId| names.get(&tag).copied().unwrap_or_default();
+        let backends = self.backends.iter().flatten();
+        backends
+            .map(|backend| (backend.id, name(backend.shown.tag)))
+            .collect()
     }
 
     /// The backend at `slot`.

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use homing_wire::identity::BackendId;
+
 use super::grammar::written::{configured_backend, place_text};
 use super::schema::table::{Reload, Spec, TABLE, find};
 use super::{Config, ConfiguredBackend, HealthCheck, Listener, key};
@@ -47,6 +49,35 @@ fn consequence(name: &str, reload: Reload) -> &'static str {
     } else {
         ""
     }
+}
+
+/// As [`diff`], at a running proxy. Commands change the ring's backends, so a line for one that the ring has as the new
+/// file lists it, or lacks as that does, would ask for what is done. `in_ring`: the tag of each backend of the ring.
+pub fn diff_in_ring(
+    old: &Config,
+    new: &Config,
+    in_ring: &BTreeMap<BackendId, &[u8]>,
+) -> Vec<Change> {
+    let listed = BTreeSet::from_iter(new.director_mail_servers.iter().map(|backend| backend.id));
+    let known = BTreeMap::from_iter(
+        old.director_mail_servers
+            .iter()
+            .map(|backend| (backend.id, &backend.tag)),
+    );
+    let followed = new.director_mail_servers.iter().filter(|backend| {
+        known.get(&backend.id) != Some(&&backend.tag)
+            && in_ring.get(&backend.id) == Some(&backend.tag.as_bytes())
+    });
+    let followed = BTreeMap::from_iter(followed.map(|backend| (backend.id, backend)));
+    let others = old.director_mail_servers.iter().filter(|backend| {
+        let is_removed = !listed.contains(&backend.id) && !in_ring.contains_key(&backend.id);
+        !is_removed && !followed.contains_key(&backend.id)
+    });
+    let running = Config {
+        director_mail_servers: others.chain(followed.values().copied()).cloned().collect(),
+        ..old.clone()
+    };
+    diff(&running, new)
 }
 
 /// All differences: settings in the table's order, one line for each backend that differs, then

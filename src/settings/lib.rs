@@ -40,7 +40,7 @@ pub use schema::table;
 pub use tier::{health, network, user_map};
 
 pub use config::{Config, key};
-pub use diff::{Change, diff};
+pub use diff::{Change, diff, diff_in_ring};
 pub use grammar::ranges::address_range;
 pub use grammar::written::place_text;
 pub use homing_wire::health::CheckTls;

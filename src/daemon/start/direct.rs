@@ -296,7 +296,8 @@ fn apply(
             }
         };
         adjust(&mut new);
-        let changes = settings::diff(current, &new);
+        let changes =
+            settings::diff_in_ring(current, &new, &user_table.snapshot().tags_by_backend());
         let new = new.in_place_of(current);
         let (certificates, of_ring) = usable(ring::certificates(&new), "the certificates")?;
         warn(&of_ring);

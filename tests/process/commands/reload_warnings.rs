@@ -111,3 +111,31 @@ fn a_setting_that_needs_an_upgrade_is_noted_at_every_proxy_until_it_is_in_force(
         !tier.answer(0, &["status"]).contains(NOTE)
     });
 }
+
+#[test]
+fn a_reload_names_only_the_backends_in_which_the_file_and_the_ring_differ() {
+    let tier = Tier::builder().imap_backends(2).start();
+    let site = &tier.proxies[0].site;
+    let [kept, removed] = [0, 1].map(|backend| tier.backend(backend));
+    let added = backend_address(&tier.site, 2).to_string();
+    let reload = |backends: &str| {
+        let text = site.text();
+        let others = text
+            .lines()
+            .filter(|line| !line.starts_with("director_mail_servers"));
+        let others = Vec::from_iter(others).join("\n");
+        fs::write(site.config(), format!("backends = '{backends}'\n{others}")).unwrap();
+        let said = tier.expect(&["reload"], 0, "reloaded");
+        [
+            format!("would add {added}"),
+            format!("would remove {removed}"),
+        ]
+        .map(|line| said.contains(&line))
+    };
+    assert_eq!(reload(&format!("{kept} {added}")), [true, true]);
+    tier.answer(0, &["backend", "add", &added]);
+    assert_eq!(reload(&format!("{kept} {added}")), [false, true]);
+    tier.answer(0, &["backend", "remove", &removed]);
+    assert_eq!(reload(&format!("{kept} {added}")), [false, false]);
+    assert_eq!(reload(&format!("{kept} {added}@other")), [true, false]);
+}
