@@ -19,12 +19,13 @@ use homing_os::clock;
 use homing_os::mailbox::Mailbox;
 use homing_os::process_channel::{Channel, ChannelError};
 use homing_os::spread::{self, Load};
+use homing_settings::bound_listener::Gate;
 use homing_wire::upgrade::End;
 
 /// A message to a serving core.
 pub enum Message {
     /// Accept from this listener; it has the same number on every core.
-    Listen(usize, OwnedFd, Role),
+    Listen(usize, OwnedFd, Role, Gate),
     /// No longer accept from this listener.
     Unlisten(usize),
     /// Serve this connection.

@@ -129,7 +129,9 @@ impl Service for LookupService {
         let own = (0..self.cores.count()).map(|_| listener.fd.try_clone());
         let own: Vec<OwnedFd> = own.collect::<io::Result<_>>()?;
         for (core, fd) in own.into_iter().enumerate() {
-            self.cores.send(core, Message::Listen(number, fd, role));
+            let gate = listener.gate.clone();
+            self.cores
+                .send(core, Message::Listen(number, fd, role, gate));
         }
         Ok(())
     }

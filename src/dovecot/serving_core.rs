@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +21,7 @@ use homing_os::driver::{Event, quiesce, take_turns};
 use homing_os::io::wait;
 use homing_os::refusal;
 use homing_os::sandbox::{self, Files};
+use homing_settings::bound_listener::Gate;
 
 /// Longest wait without events; keeps the clocks of an idle core honest.
 const IDLE: Duration = Duration::from_secs(1);
@@ -29,11 +30,16 @@ const FULL: Duration = Duration::from_millis(20);
 /// Longest wait for a message while frozen, milliseconds.
 const FROZEN_MS: u16 = 1000;
 
+struct Listener {
+    role: Role,
+    gate: Gate,
+}
+
 struct Server {
     core: usize,
     cores: Arc<Cores>,
     relay: Relay,
-    listeners: BTreeMap<usize, Role>,
+    listeners: BTreeMap<usize, Listener>,
     early: Early<Role>,
     log: LogLimit,
     /// Nothing is read or accepted, since another process may be about to do it.
@@ -127,13 +133,7 @@ impl Server {
         match event {
             // Frozen, messages are read when all is still.
             Event::Woken if !self.frozen => self.read_mailbox(),
-            Event::Accepted(number, fd) => match self.listeners.get(&number) {
-                Some(&role) if self.early.is_full() || !self.cores.has_room() => {
-                    self.keep_waiting(fd, role);
-                }
-                Some(&role) => self.take(fd, role),
-                None => {}
-            },
+            Event::Accepted(number, fd) => self.accepted(number, fd),
             Event::Refused(error) => {
                 if let Some(more) = self.log.allow(self.relay.now()) {
                     say!(Level::Error, refusal("a connection", &error), more);
@@ -144,11 +144,26 @@ impl Server {
         }
     }
 
+    fn accepted(&mut self, number: usize, fd: OwnedFd) {
+        let Some(listener) = self.listeners.get(&number) else {
+            return;
+        };
+        if listener.gate.admit(fd.as_fd()).is_err() {
+            return;
+        }
+        let role = listener.role;
+        if self.early.is_full() || !self.cores.has_room() {
+            self.keep_waiting(fd, role);
+        } else {
+            self.take(fd, role);
+        }
+    }
+
     fn read_mailbox(&mut self) {
         for message in self.cores.mailbox_of(self.core).take() {
             match message {
-                Message::Listen(number, fd, role) => {
-                    self.listeners.insert(number, role);
+                Message::Listen(number, fd, role, gate) => {
+                    self.listeners.insert(number, Listener { role, gate });
                     self.relay.io().listen(number, fd);
                 }
                 Message::Unlisten(number) => self.relay.io().unlisten(number),

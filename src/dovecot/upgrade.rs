@@ -4,7 +4,7 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 
 use homing_mail::Secret;
 
@@ -17,6 +17,8 @@ use homing_core::lookup::{Local, Socket, question, write_failure};
 use homing_core::parking::Parked;
 use homing_core::{DelayReason, Mono};
 use homing_os::process_channel::{Channel, ChannelError, Frame};
+use homing_settings::Config;
+use homing_settings::bound_listener::Gate;
 use homing_wire::auth::{Reply, parse_reply};
 use homing_wire::upgrade::{self as wire, End, Fault, Kind, Unfinished};
 
@@ -72,6 +74,13 @@ impl TransferredRelay {
         wire::decode::<wire::Parked<'_>>(Kind::Parked, &frame.payload)?;
         self.parked.push(frame.payload);
         Ok(())
+    }
+
+    /// Whether its listener's `allow`, which the upgrade may have changed, has the client. Such a connection has no
+    /// login and no end, so its client would keep its access for good.
+    pub fn is_allowed(&self, config: &Config) -> bool {
+        let client = self.client.as_fd();
+        Gate::of_connection(config, client).admit(client).is_ok()
     }
 
     /// Whether it reads keep-alives.

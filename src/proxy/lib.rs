@@ -84,9 +84,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use crossbeam::channel::bounded;
-use homing_mail::Protocol;
 use homing_mail::routed::RoutedProtocol;
-use ipnet::IpNet;
 use parking_lot::Mutex;
 use socket2::SockRef;
 
@@ -236,28 +234,6 @@ impl MailThreads {
             last_moment: Mutex::default(),
             duplicates_before_end: OnceLock::new(),
         })
-    }
-
-    /// Accepts clients from a listening socket. `number`: for [`MailThreads::unlisten`].
-    ///
-    /// # Errors
-    /// Out of descriptors.
-    pub fn listen(&self, number: usize, fd: OwnedFd, protocol: Protocol) -> io::Result<()> {
-        self.prepare(&fd)?.add(number, fd, protocol)
-    }
-
-    /// As [`MailThreads::listen`], for LMTP, doveadm or quota-status. `allow`: who may connect over TCP.
-    ///
-    /// # Errors
-    /// Out of descriptors.
-    pub fn listen_routed(
-        &self,
-        number: usize,
-        fd: OwnedFd,
-        protocol: RoutedProtocol,
-        allow: Vec<IpNet>,
-    ) -> io::Result<()> {
-        self.prepare(&fd)?.add_routed(number, fd, protocol, allow)
     }
 
     /// Connections have what their listener has: that saves these calls for each.
@@ -560,12 +536,11 @@ impl Transfer for MailThreads {
 
 impl bound_listener::Service for MailThreads {
     fn listen(&self, number: usize, listener: BoundListener) -> io::Result<()> {
-        match listener.kind {
-            ListenerKind::Mail(protocol) => {
-                MailThreads::listen(self, number, listener.fd, protocol)
-            }
+        let BoundListener { fd, kind, gate, .. } = listener;
+        match kind {
+            ListenerKind::Mail(protocol) => self.prepare(&fd)?.add(number, fd, protocol, gate),
             ListenerKind::Routed(protocol) => {
-                self.listen_routed(number, listener.fd, protocol, listener.gate.0)
+                self.prepare(&fd)?.add_routed(number, fd, protocol, gate)
             }
             _ => Err(io::ErrorKind::Unsupported.into()),
         }

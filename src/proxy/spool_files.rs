@@ -16,7 +16,7 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crossbeam::channel::{Receiver, Sender, bounded, unbounded};
-use homing_mail::routed::{RoutedProtocol, SpoolError, UpstreamId};
+use homing_mail::routed::{SpoolError, UpstreamId};
 use homing_os::files::unnamed_file;
 use homing_os::sandbox::{self, Files};
 use homing_settings::Config;
@@ -108,19 +108,6 @@ impl SpoolFiles {
             // A thread that has ended has no files.
             let _ = jobs.send(((0, message), Job::Close(unwritten)));
         }
-    }
-}
-
-/// Warns before the first large message finds that it cannot be held.
-pub(crate) fn check_spool_dir(config: &Config) {
-    let mut kinds = config.listeners.iter().map(|it| it.kind.routed());
-    if kinds.any(|it| it == Some(RoutedProtocol::Lmtp))
-        && let Err(error) = unnamed_file(&config.lmtp_spool_dir)
-    {
-        tracing::warn!(
-            "lmtp_spool_dir {}: {error}: large messages get 452. Name a directory in which this process may write",
-            config.lmtp_spool_dir.display()
-        );
     }
 }
 

@@ -14,6 +14,7 @@ use homing_core::{TagId, UserHash, UserKey};
 use homing_mail::Protocol;
 use homing_os::clock;
 use homing_os::threads::{self, Cpus};
+use homing_settings::bound_listener::{BoundListener, Service as _};
 use homing_settings::{Config, ListenAddress, Listener, ListenerKind, SharedConfig};
 use homing_user_table::UserTable;
 use homing_wire::identity::BackendId;
@@ -82,7 +83,11 @@ impl Rig {
         let services = ServiceBuilder::of(&config).unwrap();
         let spawn: SpawnMail = |_, work| threads::spawn("mail", Cpus::All, work);
         let mail = MailThreads::start(services, &user_table, &Arc::default(), 2, spawn).unwrap();
-        mail.listen(0, listener.try_clone().unwrap().into(), Protocol::Imap)
+        let (fd, kind) = (
+            listener.try_clone().unwrap(),
+            ListenerKind::Mail(Protocol::Imap),
+        );
+        mail.listen(0, BoundListener::open(fd.into(), kind))
             .unwrap();
         Rig {
             registry: Arc::clone(&mail.link.registry),

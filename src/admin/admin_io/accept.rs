@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::IpAddr;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 
 use nix::sys::socket::{getsockopt, sockopt};
 use socket2::SockRef;
@@ -25,15 +25,6 @@ pub(super) const CONNS_MAX: usize = 256;
 pub(super) const CONNS_OF_PEER: usize = 64;
 /// How long a connection may have nothing to do while there are this many, in all or of its address.
 const IDLE_WHEN_FULL: u64 = 10 * Mono::SECOND;
-
-/// Why a client over TCP is turned away.
-#[derive(Debug, thiserror::Error)]
-enum NotAdmitted {
-    #[error("it is not in the listener's allow list")]
-    NotAllowed,
-    #[error("it has {CONNS_OF_PEER} already")]
-    TooMany,
-}
 
 impl AdminIo {
     pub(super) fn listen(&mut self, number: usize, fd: OwnedFd, gate: Gate) {
@@ -62,9 +53,14 @@ impl AdminIo {
 
     /// Somebody has connected to a listener.
     pub(super) fn accepted(&mut self, fd: OwnedFd, at: usize) {
-        match self.conns.len() < CONNS_MAX {
-            true => self.take(fd, at),
-            false => self.early.keep((fd, at), &mut *self.io),
+        let gate = self.listeners.get(&at);
+        if gate.is_none_or(|gate| gate.admit(fd.as_fd()).is_err()) {
+            return;
+        }
+        if self.conns.len() < CONNS_MAX {
+            self.take(fd);
+        } else {
+            self.early.keep((fd, ()), &mut *self.io);
         }
     }
 
@@ -74,7 +70,7 @@ impl AdminIo {
         }
     }
 
-    fn take(&mut self, fd: OwnedFd, at: usize) {
+    fn take(&mut self, fd: OwnedFd) {
         let Some(address) = net::peer(&fd) else {
             let peer = match getsockopt(&fd, sockopt::PeerCredentials) {
                 Ok(it) => peer::on_path(it.pid(), it.uid()),
@@ -83,28 +79,18 @@ impl AdminIo {
             return self.serve(fd, None, peer);
         };
         let ip = address.ip();
-        if let Err(why) = self.admit(ip, at) {
+        if self.of_peer(ip) >= CONNS_OF_PEER {
             if let Some(more) = self.refused.allow(self.now) {
                 let more = left_out(more);
-                tracing::warn!("admin connection from {ip} rejected: {why}{more}");
+                tracing::warn!(
+                    "admin connection from {ip} rejected: it has {CONNS_OF_PEER} already{more}"
+                );
             }
             return;
         }
         // Replies are short, and each is waited for. Only speed is lost without it.
         let _ = SockRef::from(&fd).set_tcp_nodelay(true);
         self.serve(fd, Some(ip), Endpoint::Tcp(address));
-    }
-
-    /// Whether a client with this address may connect to a listener, or why not.
-    fn admit(&self, ip: IpAddr, at: usize) -> Result<(), NotAdmitted> {
-        let gate = self.listeners.get(&at);
-        if !gate.is_some_and(|gate| gate.lets_in(ip)) {
-            return Err(NotAdmitted::NotAllowed);
-        }
-        match self.of_peer(ip) < CONNS_OF_PEER {
-            true => Ok(()),
-            false => Err(NotAdmitted::TooMany),
-        }
     }
 
     /// An id that no caller has. 0 is the watch for replies.
@@ -133,8 +119,8 @@ impl AdminIo {
 
     /// More are accepted while there are places.
     pub(super) fn look_for_room(&mut self) {
-        while let Some((fd, at)) = self.early.next(self.conns.len() < CONNS_MAX, &mut *self.io) {
-            self.take(fd, at);
+        while let Some((fd, ())) = self.early.next(self.conns.len() < CONNS_MAX, &mut *self.io) {
+            self.take(fd);
         }
     }
 }

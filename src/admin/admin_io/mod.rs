@@ -97,7 +97,7 @@ pub struct AdminIo {
     watch: Sock,
     listeners: BTreeMap<usize, Gate>,
     /// Connections that were accepted while there was no room, each with its listener.
-    early: Early<usize>,
+    early: Early<()>,
     conns: BTreeMap<u32, AdminConnection>,
     /// Commands of HTTP and of batches that are under way. Their ids and those of connections are one series.
     calls: BTreeMap<u32, LocalCall>,

@@ -389,7 +389,7 @@ fn listen(stage: &Stage, allow: &str) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
     let to = listener.local_addr().unwrap();
-    let gate = Gate(vec![allow.parse().unwrap()]);
+    let gate = Gate::new(ListenerKind::Admin, &[allow.parse().unwrap()]);
     accept(&stage.thread, 1, listener.into(), gate);
     to
 }

@@ -163,7 +163,7 @@ impl AdminIo {
     fn attach(&mut self, operator: TransferredOperator) -> Option<u32> {
         let state = operator.state;
         // The upgrade may have changed the allow lists.
-        let is_allowed = |ip| self.listeners.values().any(|gate| gate.lets_in(ip));
+        let is_allowed = |ip| self.listeners.values().any(|gate| gate.lists(ip));
         if !state.ip.is_none_or(is_allowed) {
             let peer = state.peer;
             tracing::warn!("admin client {peer}: no allow list has it, closing the connection");

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixListener;
 use std::sync::Arc;
 use std::time::Duration;
@@ -180,14 +180,12 @@ fn take(
     stream: Stream,
     permit: OwnedSemaphorePermit,
 ) {
-    let peer = peer_of(&stream);
-    if let Some(ip) = peer.ip
-        && !gate.lets_in(ip)
+    if let Stream::Tcp(socket, _) = &stream
+        && gate.admit(socket.as_fd()).is_err()
     {
-        return app.complain(|| {
-            format!("HTTP connection from {ip} rejected: it is not in the listener's allow list")
-        });
+        return;
     }
+    let peer = peer_of(&stream);
     if !app.conns.add(peer.ip) {
         let from = &peer.endpoint;
         return app.complain(|| {

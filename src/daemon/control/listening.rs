@@ -111,7 +111,7 @@ impl Shared {
                 let accepted = self.listen(BoundListener {
                     fd,
                     kind: listener.kind,
-                    gate: Gate(listener.allow.clone()),
+                    gate: Gate::of(listener),
                     is_fifo: listener.place.is_fifo(),
                 });
                 let Some(accepted) = accepted else {

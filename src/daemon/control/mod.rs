@@ -615,8 +615,10 @@ impl Shared {
         Ok((relays, Some(before.leaving())))
     }
 
-    /// Serves connections of the process before this one, each core as many.
-    fn restore_relays(&self, relays: Vec<TransferredRelay>) {
+    /// Serves connections of the process before this one, each core as many. Closes those that `allow` lacks now.
+    fn restore_relays(&self, mut relays: Vec<TransferredRelay>) {
+        let config = self.lookups.user_table().config().current();
+        relays.retain(|relay| relay.is_allowed(&config));
         let cores = self.lookups.cores();
         for (at, relay) in relays.into_iter().enumerate() {
             cores.send(at % cores.count(), Message::Restore(Box::new(relay)));

@@ -25,7 +25,9 @@ use homing_cluster::health::target::Target;
 use homing_cluster::state;
 use homing_cluster::user_map::MapFile;
 use homing_core::Wall;
+use homing_mail::routed::RoutedProtocol;
 use homing_os::clock;
+use homing_os::files::unnamed_file;
 use homing_os::memory::{self, MemoryCaps};
 use homing_os::privileges::{self, Account, PrivilegeError};
 use homing_os::store::Store;
@@ -420,6 +422,16 @@ pub(super) fn permission_warnings(
     }
     if let Some(what) = settings.state_store().and_then(|store| store.warning()) {
         say(format!("state_path: {what}"), &what);
+    }
+    let is_lmtp = |listener: &Listener| listener.kind.routed() == Some(RoutedProtocol::Lmtp);
+    if settings.listeners.iter().any(is_lmtp)
+        && let Err(error) = unnamed_file(&settings.lmtp_spool_dir)
+    {
+        let folder = settings.lmtp_spool_dir.display();
+        let sentence = format!(
+            "lmtp_spool_dir {folder}: {error}: large messages get 452. Name a directory in which Homing may write"
+        );
+        say(sentence, &error);
     }
     said.extend(program_faults(settings, names_user));
     for (key, socket) in preflight::auth_sockets(settings) {

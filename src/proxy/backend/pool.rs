@@ -49,6 +49,8 @@ pub(crate) struct ListenerSpec {
     pub backend_haproxy: Option<bool>,
     /// The listener's `mail_auth_headers`.
     pub auth_headers: Vec<String>,
+    /// Who may connect.
+    pub gate: homing_settings::bound_listener::Gate,
 }
 
 /// Backends that must offer the same: a protocol's, and which ones if they are not the proxy's. Those are named

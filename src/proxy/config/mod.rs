@@ -34,13 +34,13 @@ use crate::backend::pool::{Group, ListenerSpec, Pool, group_of};
 use crate::backend::secured::Secured;
 use crate::limits::session_limit::{SessionLimit, mail_sessions};
 use crate::origin::is_in;
-use crate::spool_files::check_spool_dir;
 use homing_certificates::client_authorities::{ClientAuthorities, CrlStatus};
 use homing_certificates::own_certificate::{Pem, own_certificate};
 use homing_certificates::resolver::Resolver;
 use homing_certificates::tickets::{self, TicketKeys};
 use homing_os::clock;
 use homing_os::io::UnixAddress;
+use homing_settings::bound_listener::Gate;
 pub use homing_settings::files::{SetupError, names};
 use homing_settings::mail::{serves_doveadm, serves_mail};
 use homing_settings::{
@@ -134,6 +134,14 @@ impl Served {
         }
     }
 
+    /// Who may connect.
+    pub fn gate(&self) -> &Gate {
+        match self {
+            Served::Login(service) => &service.gate,
+            Served::Routed(service) => &service.spec.gate,
+        }
+    }
+
     /// What a client reads that finds no room.
     pub fn full(&self) -> &'static str {
         match self {
@@ -170,6 +178,7 @@ pub(super) struct Service {
     /// All extra headers for an auth server.
     pub auth_headers: Secret,
     pub client_certificate: CertificateDemand,
+    pub gate: Gate,
     pub faulty_balancers: Arc<FaultyBalancers>,
     /// When a login is next recorded as a sign that the listener works, in monotonic nanoseconds.
     pub next_login_sample: AtomicU64,
@@ -216,7 +225,6 @@ impl ProxyFiles {
     /// A file cannot be used: which one, and why.
     pub fn read(config: &Config) -> Result<ProxyFiles, SetupError> {
         let link = BackendLink::of(config)?;
-        check_spool_dir(config);
         Ok(ProxyFiles {
             names: names_with_warnings(config)?,
             password_check: PasswordCheck::of(config)?,
@@ -566,6 +574,7 @@ impl ServiceBuilder {
             backend_haproxy: spec.backend_haproxy,
             auth_headers: self.password_check.headers_with(&spec.auth_headers),
             client_certificate: spec.client_certificate,
+            gate: spec.gate.clone(),
             faulty_balancers: Arc::clone(&self.faulty_balancers),
             next_login_sample: AtomicU64::new(0),
             password_check: self.password_check.clone(),

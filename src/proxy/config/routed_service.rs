@@ -10,9 +10,9 @@ use homing_mail::quota_status::QuotaStatusDialogue;
 use homing_mail::routed::{Dialogue, RoutedProtocol};
 use homing_os::io::UnixAddress;
 use homing_settings::Config;
+use homing_settings::bound_listener::Gate;
 use homing_settings::mail_auth::MailAuth;
 use homing_tls::key_exchange::ServerConfigs;
-use ipnet::IpNet;
 
 use crate::backend::link::BackendLink;
 use crate::config::ServiceBuilder;
@@ -24,7 +24,7 @@ pub(crate) struct RoutedSpec {
     pub protocol: RoutedProtocol,
     /// The listener's address. `None`: it is a Unix socket, whose mode says who may connect.
     pub address: Option<SocketAddr>,
-    pub allow: Vec<IpNet>,
+    pub gate: Gate,
 }
 
 /// What a listener serves. A client keeps the one that was in force when it came.

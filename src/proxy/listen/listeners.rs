@@ -9,7 +9,7 @@ use std::time::Duration;
 use crossbeam::channel::{Receiver, RecvTimeoutError, bounded};
 use homing_mail::Protocol;
 use homing_mail::routed::RoutedProtocol;
-use ipnet::IpNet;
+use homing_settings::bound_listener::Gate;
 use parking_lot::Mutex;
 use socket2::SockRef;
 
@@ -104,7 +104,13 @@ impl Listeners {
     ///
     /// # Errors
     /// Out of descriptors.
-    pub fn add(&self, number: usize, fd: OwnedFd, protocol: Protocol) -> io::Result<()> {
+    pub fn add(
+        &self,
+        number: usize,
+        fd: OwnedFd,
+        protocol: Protocol,
+        gate: Gate,
+    ) -> io::Result<()> {
         let address = SockRef::from(&fd).local_addr()?.as_socket();
         let mut state = self.state.lock();
         let configured = address.and_then(|address| state.services.listener(address));
@@ -120,11 +126,12 @@ impl Listeners {
             auth_headers: configured
                 .map(|listener| listener.mail_auth_headers.clone())
                 .unwrap_or_default(),
+            gate,
         };
         self.insert(&mut state, number, fd, Spec::Login(spec))
     }
 
-    /// As [`Listeners::add`], for clients of the networks in `allow`.
+    /// As [`Listeners::add`], for LMTP, doveadm or quota-status.
     ///
     /// # Errors
     /// Out of descriptors.
@@ -133,13 +140,13 @@ impl Listeners {
         number: usize,
         fd: OwnedFd,
         protocol: RoutedProtocol,
-        allow: Vec<IpNet>,
+        gate: Gate,
     ) -> io::Result<()> {
         let address = SockRef::from(&fd).local_addr()?.as_socket();
         let spec = RoutedSpec {
             protocol,
             address,
-            allow,
+            gate,
         };
         self.insert(&mut self.state.lock(), number, fd, Spec::Routed(spec))
     }
@@ -328,6 +335,7 @@ impl Listeners {
             ssl_options: None,
             backend_haproxy: None,
             auth_headers: Vec::new(),
+            gate: Gate::default(),
         }))
     }
 

@@ -104,6 +104,15 @@ impl TestLogins {
         self.has_any.store(!announced.is_empty(), Ordering::Release);
         client
     }
+
+    /// Whether [`TestLogins::take`] would return a client for this source.
+    pub(crate) fn is_announced(&self, source: SocketAddr, now: Mono) -> bool {
+        let source = canonical(source);
+        let announced = &self.state.lock().announced;
+        announced
+            .iter()
+            .any(|one| one.source == source && now < one.expires)
+    }
 }
 
 fn canonical(address: SocketAddr) -> SocketAddr {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_core::failures::Reason;
-use homing_core::listener_faults::{Ends, ListenerFault};
+use homing_core::listener_faults::ListenerFault;
 use homing_core::log_limit::left_out;
 use homing_core::{Mono, say};
 use homing_mail::login_slots::{LoginSlots, Urgency};
@@ -15,6 +15,7 @@ use homing_mail::routed::RoutedProtocol;
 use homing_os::io::{has_hung_up, unread, write};
 use homing_os::wiping_allocator::make_slot;
 use homing_os::{clock, refusal, tcp};
+use homing_settings::bound_listener::NotAllowed;
 use homing_wire::outcomes::Fault;
 use socket2::SockRef;
 
@@ -28,7 +29,7 @@ use crate::listen::proxy_headers::Known;
 use crate::login::Login;
 use crate::messages::ThreadCommand;
 use crate::metrics::counts::TurnedAway;
-use crate::origin::{Peer, is_in};
+use crate::origin::Peer;
 use crate::sockets::buffers::Width;
 use crate::timers::since;
 
@@ -62,15 +63,17 @@ impl Worker {
         let Some(service) = self.listeners.get(number).cloned() else {
             return;
         };
-        if let Served::Routed(routed) = &service {
-            if let Some(peer) = self.lmtp_test(&fd, routed, now) {
-                return self
-                    .routed
-                    .begin(fd, Arc::clone(routed), peer, &mut self.thread, now);
-            }
-            if !self.is_allowed(&fd, routed, now) {
-                return say_full(&fd, &service);
-            }
+        if let Served::Routed(routed) = &service
+            && let Some(peer) = self.lmtp_test(&fd, routed, now)
+        {
+            return self
+                .routed
+                .begin(fd, Arc::clone(routed), peer, &mut self.thread, now);
+        }
+        if !self.is_test_login(&fd, &service, now)
+            && let Err(rejected) = service.gate().admit(fd.as_fd())
+        {
+            return self.not_allowed(&fd, &service, rejected, now);
         }
         // Each has a time of its own: only those that came before it make room for it.
         let arrived = clock::mono();
@@ -154,31 +157,22 @@ impl Worker {
         }
     }
 
-    /// Whether a client of LMTP, doveadm or quota-status is in its listener's `allow`. The log names one that is not.
-    fn is_allowed(&mut self, fd: &OwnedFd, service: &RoutedService, now: Mono) -> bool {
-        let Some(listener) = service.spec.address else {
-            return true;
-        };
-        let Some(client) = homing_os::peer(fd).map(|peer| peer.ip()) else {
-            return false;
-        };
-        let is_allowed = is_in(&service.spec.allow, client);
-        if !is_allowed {
-            let ends = Ends {
-                peer: client,
-                listener,
-            };
+    /// Whether `homing check --login` has announced this mail client. It bypasses `allow`.
+    fn is_test_login(&self, fd: &OwnedFd, service: &Served, now: Mono) -> bool {
+        let test_logins = &self.thread.link.proxy.test_logins;
+        test_logins.has_any()
+            && matches!(service, Served::Login(_))
+            && homing_os::peer(fd).is_some_and(|peer| test_logins.is_announced(peer, now))
+    }
+
+    /// An MTA that `allow` lacks gets a temporary failure, and the status names it. A mail client gets no greeting: those
+    /// are strangers as a rule, and would hide the MTA.
+    fn not_allowed(&self, fd: &OwnedFd, service: &Served, rejected: NotAllowed, now: Mono) {
+        if let (Served::Routed(_), Some(ends)) = (service, rejected.ends) {
             let faults = &self.thread.placement.user_table().outcomes.listener_faults;
             faults.lock().record(ListenerFault::NotAllowed, ends, now);
+            say_full(fd, service);
         }
-        if !is_allowed && let Some(more) = self.log.allow(now) {
-            let name = service.spec.protocol.name();
-            let more = left_out(more);
-            tracing::warn!(
-                "{name}: a client at {client} was rejected: it is not in allow of the listener {listener}{more}"
-            );
-        }
-        is_allowed
     }
 
     /// Clients of `allow` need no slot, and wait in no queue.

@@ -1,23 +1,10 @@
 //! Listeners, and the threads that accept from them.
 
 use std::io;
-use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 
-use ipnet::IpNet;
-
+pub use super::gate::{Gate, NotAllowed};
 use crate::ListenerKind;
-
-/// Who may connect over TCP: clients of these networks. Empty on a path, where the mode decides.
-#[derive(Clone, Debug, Default)]
-pub struct Gate(pub Vec<IpNet>);
-
-impl Gate {
-    /// Whether a client with this address may.
-    pub fn lets_in(&self, ip: IpAddr) -> bool {
-        self.0.iter().any(|net| net.contains(&ip))
-    }
-}
 
 /// A listening socket, or a FIFO that is read.
 #[derive(Debug)]
@@ -26,7 +13,7 @@ pub struct BoundListener {
     pub fd: OwnedFd,
     /// What the listener speaks.
     pub kind: ListenerKind,
-    /// Who may connect.
+    /// Who may connect. Ring and health listeners have no list: they accept only the other proxies.
     pub gate: Gate,
     /// The listener has no connections: it is read itself.
     pub is_fifo: bool,

@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Component, Path, PathBuf};
 
 use homing_mail::Protocol;
+use homing_mail::routed::RoutedProtocol;
 use ipnet::IpNet;
 use toml::de::{DeTable, DeValue};
 
@@ -244,6 +245,8 @@ impl Table {
         self.refuse("allow", what, "nothing", problems);
         let what = "A listener with a path has no options of its own";
         self.refuse("ssl_options", what, "only with an address", problems);
+        let what = "A listener with a path has no implicit TLS";
+        self.refuse("ssl", what, "only with an address", problems);
         if kind != ListenerKind::Notify {
             let what = format!("A listener of type {name} can't be a FIFO");
             self.refuse("fifo", &what, "only with type = \"notify\"", problems);
@@ -276,15 +279,25 @@ impl Table {
             let what = format!("A listener of type {name} on TCP needs a list of networks");
             let at = self.place("allow").or(Some(at));
             problems.error(at, "listener.allow", what, LISTENER_KEYS[7].accepts);
-        }
-        if kind.clients() == Clients::Directors {
+        } else if kind.clients() == Clients::Directors {
             let what = format!("A {name} listener accepts only the addresses in director_servers");
             self.refuse("allow", &what, "nothing", problems);
+        } else if self.allow.is_empty() {
+            let accepted = "at least one network; or no such key, if everybody may connect";
+            self.refuse("allow", "It is empty", accepted, problems);
         }
         if !kind.is_proxied() {
             let what = format!("A listener of type {name} has no such choice");
             self.refuse("ssl", &what, ONLY_FOR_MAIL, problems);
             self.refuse("ssl_options", &what, ONLY_FOR_MAIL, problems);
+        } else if kind.routed() == Some(RoutedProtocol::QuotaStatus) && self.ssl != Some(true) {
+            let what = "It has no effect: quota-status has no STARTTLS";
+            self.refuse("ssl_options", what, "only with ssl = true", problems);
+        } else if self.client_certificate != CertificateDemand::No
+            && self.ssl_options == Some(SslOptions::None)
+        {
+            let what = "A listener with client_certificate never sends session tickets";
+            self.refuse("ssl_options", what, "no_ticket, or nothing", problems);
         }
         Listener {
             allow: self.allow.clone(),
@@ -438,6 +451,44 @@ pub(crate) fn check_together(
             network,
             problems,
         );
+    }
+}
+
+/// Checks each listener for load balancers against their networks, `trusted`.
+pub(crate) fn check_balancers(listed: &[Listed], trusted: &[IpNet], problems: &mut Problems<'_>) {
+    // One table can make several listeners.
+    for same in listed.chunk_by(|one, next| one.at == next.at) {
+        let Listed {
+            listener, table, ..
+        } = &same[0];
+        if listener.haproxy == Haproxy::No {
+            continue;
+        }
+        if trusted.is_empty() {
+            let what = "It has no effect: haproxy_trusted_networks is not set";
+            let accepted =
+                "only with the networks of the load balancers in haproxy_trusted_networks";
+            let at = table.place("haproxy");
+            problems.bearable(at, "listener.haproxy", what.to_owned(), accepted);
+        }
+        let can_connect = |network: &&IpNet| {
+            let mut addresses = same.iter().filter_map(|one| one.listener.place.tcp());
+            addresses.any(|address| address.is_ipv4() == network.addr().is_ipv4())
+        };
+        // The list may name the single balancers of a larger trusted network.
+        let is_shut_out = |network: &&IpNet| {
+            let overlaps =
+                |allowed: &IpNet| allowed.contains(*network) || network.contains(allowed);
+            !listener.allow.is_empty() && !listener.allow.iter().any(overlaps)
+        };
+        if let Some(network) = trusted.iter().filter(can_connect).find(is_shut_out) {
+            let what = format!(
+                "It shuts out {network} of haproxy_trusted_networks. The list applies to the load balancer's own \
+                 address, not to the client in its PROXY header"
+            );
+            let accepted = "a list with the load balancers; restrict their clients there";
+            problems.error(table.place("allow"), "listener.allow", what, accepted);
+        }
     }
 }
 

@@ -92,7 +92,13 @@ pub(crate) fn check(document: &Document, config: &Config, problems: &mut Problem
         let written = listed.find(|listed| listed.listener.place == listener.place);
         let at = written.map(|listed| listed.at);
         if !has_server && !listener.mail_auth_headers.is_empty() {
-            problems.warning(at, "listener.mail_auth_headers", no_server);
+            let accepted = "only with an HTTP auth server in mail_auth";
+            problems.bearable(
+                at,
+                "listener.mail_auth_headers",
+                no_server.to_owned(),
+                accepted,
+            );
         }
         let contradicts = |other: &&Listener| {
             other.kind == listener.kind

@@ -101,7 +101,7 @@ fn report(table: &Listed, handed: Option<&[HandedSocket]>, problems: &mut Proble
 
 /// Whether a table can add to a socket of the master: its `allow`, or the path at which commands find the proxy.
 fn describes_socket(table: &Listener) -> bool {
-    table.kind == ListenerKind::Admin || table.kind == ListenerKind::Http && !table.allow.is_empty()
+    table.kind == ListenerKind::Admin || !table.kind.is_proxied() && !table.allow.is_empty()
 }
 
 impl Config {

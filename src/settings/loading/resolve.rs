@@ -28,7 +28,7 @@ use crate::tier::network::Network;
 use crate::tier::servers;
 use crate::tier::tags;
 use crate::tier::user_map::UserMapSource;
-use crate::{Config, FlushUri, Haproxy, Listener, ListenerKind, key};
+use crate::{Config, FlushUri, Listener, ListenerKind, key};
 use homing_core::user_hash::{Template, TemplateError};
 use homing_os::store::{FileKind, Store};
 use tracing_subscriber::filter::Targets;
@@ -127,7 +127,7 @@ pub(crate) fn resolve(
     tags::check(&document.tags, &s, problems);
     mail::check_backends(&s, network, at, problems);
     families::check(&s, at, network, problems);
-    warn_of_unnamed_balancers(&s, problems);
+    listener::check_balancers(&document.listeners, &s.haproxy_trusted_networks, problems);
     warn_of_lonely_checks(&s, sockets, problems);
     warn_of_checked_proxies(&s, network, problems);
     fencing::check(&s, document.place(key::director_fencing), problems);
@@ -189,15 +189,6 @@ fn warn_of_lonely_checks(s: &Config, sockets: &Sockets, problems: &mut Problems<
         let what = "This witness has no [[listener]] of type health, and so no vote: nothing fails over while a proxy \
                     is down. Add one";
         problems.warning(None, "health_check", what);
-    }
-}
-
-fn warn_of_unnamed_balancers(s: &Config, problems: &mut Problems<'_>) {
-    let mut listeners = s.listeners.iter();
-    if s.haproxy_trusted_networks.is_empty() && listeners.any(|it| it.haproxy != Haproxy::No) {
-        let what = "It is not set, so that haproxy = true of a listener has no effect: name the networks of the load \
-                    balancers";
-        problems.warning(None, key::haproxy_trusted_networks.name, what);
     }
 }
 

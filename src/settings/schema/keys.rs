@@ -92,7 +92,8 @@ pub static LISTENER_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         key(
             "allow",
             "an array of networks, e.g. [\"10.0.0.0/8\", \"::1\"], or one string with items separated by spaces",
-            "Networks whose clients may connect over TCP. Required for admin, http, lmtp, doveadm and quota-status on an address.",
+            "Networks whose clients may connect over TCP. Behind a load balancer that is the balancer's own address. Required for \
+         admin, http, lmtp, doveadm and quota-status on an address. Not for ring and health. Default: everybody.",
         ),
         key(
             "haproxy",
@@ -109,8 +110,8 @@ pub static LISTENER_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         key(
             "ssl",
             "true or false",
-            "For mail clients: true if TLS begins with the first byte, false if clients ask for it by STARTTLS. Default: by \
-         the port, as address says.",
+            "For mail clients, lmtp, doveadm and quota-status on an address: true if TLS begins with the first byte, false if \
+         clients ask for it by STARTTLS. Default: for mail clients by the port, as address says; else false.",
         ),
         key(
             "client_certificate",
@@ -121,7 +122,7 @@ pub static LISTENER_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         key(
             "ssl_options",
             "no_ticket, or empty",
-            "For mail clients: no_ticket turns TLS session tickets off at this listener. Default: the global setting.",
+            "For the same types as ssl: no_ticket turns TLS session tickets off at this listener. Default: the global setting.",
         ),
         key(
             "backends",
@@ -178,7 +179,8 @@ pub static HEALTH_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         key(
             "tls_ca",
             "an absolute path",
-            "PEM file with the CA certificates that sign those of the backends. Required to verify them.",
+            "PEM file with the CA certificates that sign those of the backends. Required to verify them. Not with \
+         tls_verify = false.",
         ),
         key(
             "tls_name",
@@ -198,7 +200,7 @@ pub static HEALTH_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
         key(
             "mechanism",
             "plain or login",
-            "AUTH PLAIN, or the protocol's own login command. Default plain.",
+            "AUTH PLAIN, or the protocol's own login command. Only with user. Default plain.",
         ),
         key(
             "interval",

@@ -391,18 +391,28 @@ fn complete(
     if check.tls == CheckTls::StartTls && check.protocol == Protocol::Tcp {
         let what = "There is no STARTTLS without a protocol";
         Err(("tls", what, "no or yes"))
-    } else if !has_tls && ["tls_verify", "tls_ca", "tls_name"].into_iter().any(is_set) {
+    } else if !has_tls
+        && ["tls_verify", "tls_ca", "tls_name"]
+            .into_iter()
+            .any(&is_set)
+    {
         let what = "It is no, and tls_verify, tls_ca or tls_name is set";
         Err(("tls", what, "yes or starttls"))
     } else if has_tls && check.tls_verify && check.tls_ca.is_none() {
         let what = "It is missing: certificates are verified";
         let accepted = "a PEM file with CA certificates; or tls_verify = false";
         Err(("tls_ca", what, accepted))
+    } else if !check.tls_verify && is_set("tls_ca") {
+        let what = "It has no effect: tls_verify is false";
+        Err(("tls_ca", what, "either tls_ca or tls_verify = false"))
     } else if check.user.is_some() != check.password_file.is_some() {
         let what = "One of user and password_file is missing";
         Err(("user", what, "both or none"))
     } else if check.user.is_some() && !has_login {
         Err(("user", "Only imap and pop3 have a login", "nothing"))
+    } else if check.user.is_none() && is_set("mechanism") {
+        let what = "It has no effect: the check does not log in";
+        Err(("mechanism", what, "only with user and password_file"))
     } else if check.timeout > check.interval {
         let what = "It is above interval: a probe must end before the next one begins";
         Err(("timeout", what, "interval or less"))

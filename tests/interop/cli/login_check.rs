@@ -42,7 +42,8 @@ fn site(versions: &[Version], edit: fn(String) -> String) -> Builder<Dovecot> {
         .listener("imap", 1143, "")
         // As behind a load balancer, whose header the check cannot send.
         .listener("imap", 1993, "ssl = true\nhaproxy = true")
-        .listener("pop3", 1110, "")
+        // The check's own address is not in the list.
+        .listener("pop3", 1110, "allow = ['10.6.0.0/24']")
         .listener("managesieve", 1419, "")
         .listener("submission", 1587, "")
         .listener("lmtp", LMTP_PORT, "allow = ['10.3.0.2']")

@@ -77,6 +77,25 @@ fn a_listener_that_dovecots_service_does_not_open_fails_the_check_but_can_start(
 }
 
 #[test]
+fn a_spool_that_cannot_be_written_fails_the_check_but_can_start() {
+    use std::os::unix::fs::PermissionsExt;
+
+    let site = without_root(Site::new().alone()).listen_unix("lmtp", "lmtp");
+    let spool = site.path("spool");
+    let site = site.set("lmtp_spool_dir", &format!("{spool:?}"));
+    site.write();
+    open_to_all(&site);
+    std::fs::create_dir(&spool).unwrap();
+    for (mode, expected) in [(0o555, 78), (0o777, 0)] {
+        std::fs::set_permissions(&spool, PermissionsExt::from_mode(mode)).unwrap();
+        let (status, out, err) = check(&site, &[]);
+        let is_named = err.contains(&format!("lmtp_spool_dir {}", spool.display()));
+        assert_eq!((status, is_named), (expected, expected != 0), "{out}{err}");
+        assert_eq!(check(&site, &["--can-start"]).0, 0);
+    }
+}
+
+#[test]
 fn what_check_accepts_run_starts_with() {
     let site = Site::new();
     let whole = site.text();

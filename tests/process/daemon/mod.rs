@@ -7,5 +7,6 @@ pub mod log_format;
 pub mod sandbox;
 pub mod settings;
 pub mod state;
+pub mod table_keys;
 pub mod threads;
 pub mod uptime;
