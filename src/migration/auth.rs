@@ -19,10 +19,21 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// Auth sends its handshake and one answer.
 const MAX_RECEIVED: u64 = 64 * 1024;
 
+/// As [`route`], for the first of a user's two names that the passdb knows. It may keep capitals, as backends may.
+pub(super) fn route_of_any(
+    [first, second]: [&str; 2],
+    config: &Config,
+) -> Result<Option<Route>, CopyError> {
+    match route(first, config)? {
+        None if second != first => route(second, config),
+        found => Ok(found),
+    }
+}
+
 /// How the passdb has a user's logins reach the backend. `None`: it has no say, or does not know the user.
 ///
 /// Refuses a user for whom it names a tag or a host.
-pub(super) fn route(mailbox: &str, config: &Config) -> Result<Option<Route>, CopyError> {
+fn route(mailbox: &str, config: &Config) -> Result<Option<Route>, CopyError> {
     if config.mail_auth != MailAuth::Dovecot && serves_only_mail(config) {
         return Ok(None);
     }

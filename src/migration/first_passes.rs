@@ -27,22 +27,43 @@ pub(super) struct TargetState {
 /// The target, and its standby.
 pub(super) type TargetStates = BTreeMap<BackendId, TargetState>;
 
-/// The states by the id of their step, the oldest first.
+/// One user's first pass.
+pub(super) struct FirstPass {
+    /// The id of its step.
+    pub id: String,
+    /// Homing's name for the user.
+    pub mailbox: String,
+    /// The name that the backends got.
+    pub account: String,
+    pub states: TargetStates,
+}
+
+/// The first passes, the oldest first.
 #[derive(Default)]
-pub(super) struct FirstPasses(Mutex<VecDeque<(String, TargetStates)>>);
+pub(super) struct FirstPasses(Mutex<VecDeque<FirstPass>>);
 
 impl FirstPasses {
-    pub fn keep(&self, id: &str, states: TargetStates) {
+    pub fn keep(&self, pass: FirstPass) {
         let mut kept = self.0.lock();
         if kept.len() == MAX_KEPT {
             kept.pop_front();
         }
-        kept.push_back((id.to_owned(), states));
+        kept.push_back(pass);
+    }
+
+    /// The account of a pass. `None`: the pass is forgotten, is another user's, or has copied no mail.
+    pub fn account_with_mail(&self, id: &str, mailbox: &str) -> Option<String> {
+        let kept = self.0.lock();
+        let pass = kept
+            .iter()
+            .find(|pass| pass.id == id && pass.mailbox == mailbox)?;
+        let has_mail = pass.states.values().any(|state| state.messages > 0);
+        has_mail.then(|| pass.account.clone())
     }
 
     pub fn take(&self, id: &str) -> Option<TargetStates> {
         let mut kept = self.0.lock();
-        let position = kept.iter().position(|(known, _)| known == id)?;
-        kept.remove(position).map(|(_, states)| states)
+        let position = kept.iter().position(|pass| pass.id == id)?;
+        kept.remove(position).map(|pass| pass.states)
     }
 }

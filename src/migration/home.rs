@@ -15,7 +15,7 @@ use super::backends::CopyBackend;
 pub(super) fn check(source: Account<'_>, target: &CopyBackend) -> Result<(), CopyError> {
     let failed = |text: &str| Err(CopyError::Failed(text.to_owned()));
     let user_table = &source.caller.tier.user_table;
-    let mailbox = source.request.user.as_bytes();
+    let mailbox = source.mailbox.as_bytes();
     let snapshot = user_table.snapshot();
     let reason = suspension(mailbox, &snapshot).map(|record| reason_and_operator(record).0);
     match (source.request.step, reason) {
@@ -51,6 +51,6 @@ pub(super) fn last_migration(account: Account<'_>) -> Option<u64> {
     let user_table = &account.caller.tier.user_table;
     let map = user_table.homes.map()?;
     let snapshot = user_table.snapshot();
-    let record = map.record(account.request.user.as_bytes(), &snapshot)?;
+    let record = map.record(account.mailbox.as_bytes(), &snapshot)?;
     record.is_copied.then_some(record.since.0)
 }

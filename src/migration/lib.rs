@@ -5,6 +5,7 @@
 //! | module | what it does |
 //! |---|---|
 //! | `steps` | what each step does |
+//! | `account_name` | by which name the backends know the user |
 //! | `transfer` | the two passes to one target |
 //! | `first_passes` | what the first pass leaves for the last one |
 //! | `mirror` | the command by which the target copies |
@@ -24,6 +25,7 @@
 #![forbid(unsafe_code)]
 
 mod account;
+mod account_name;
 mod auth;
 mod backends;
 mod connection;
@@ -186,21 +188,24 @@ impl Copies {
         self.jobs.lock().insert(id.to_owned(), job);
     }
 
-    /// Begins a step of a migration, and returns its id. `request.user` must be the name of the mailbox.
+    /// Begins a step of a migration, and returns its id. `mailbox` is Homing's name for `request.user`.
     ///
     /// # Errors
     /// Too many steps run, or one for this user does.
     pub fn start_copy(
         self: &Arc<Self>,
         user_table: &Arc<UserTable>,
+        mailbox: String,
         request: StartCopy,
     ) -> Result<String, CopyError> {
         let copies = matches!(
             request.step,
             CopyStep::Trial | CopyStep::First | CopyStep::Last
         );
-        let mailbox = copies.then(|| home_key(request.user.as_bytes()).into_owned());
-        self.start_job(user_table, mailbox, move |tier| steps::run(tier, &request))
+        let key = copies.then(|| home_key(mailbox.as_bytes()).into_owned());
+        self.start_job(user_table, key, move |tier| {
+            steps::run(tier, &mailbox, &request)
+        })
     }
 
     /// Begins to list the users of a backend, and returns the id of that.

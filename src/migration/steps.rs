@@ -8,10 +8,11 @@ use homing_mail::check::Route;
 use homing_settings::mail::administers_backends;
 use homing_wire::copy::{CopyMethod, CopyStatus, CopyStep, StartCopy};
 use homing_wire::identity::BackendId;
-use serde_json::Value;
 
-use super::account::{Account, ClientView, DoveadmSession, DoveadmView, View, both};
+use super::account::{Account, ClientView, DoveadmSession, DoveadmView, ProbeMethod, View, both};
+use super::account_name::AccountSearch;
 use super::backends::{Caller, CopyBackend};
+use super::first_passes::FirstPass;
 use super::transfer::{Transfer, repeated};
 use super::{CopyError, Tier, auth, home, privacy, sharing};
 use crate::inventory::doveadm::Detail;
@@ -19,10 +20,18 @@ use crate::inventory::doveadm::Detail;
 /// A large directory takes minutes to list its users.
 const LISTING_LIMIT: Duration = Duration::from_secs(600);
 
-pub(super) fn run(tier: &Tier, request: &StartCopy) -> Result<CopyStatus, CopyError> {
+/// `mailbox` is Homing's name for the user of the request.
+pub(super) fn run(
+    tier: &Tier,
+    mailbox: &str,
+    request: &StartCopy,
+) -> Result<CopyStatus, CopyError> {
     let config = tier.user_table.config().current();
     let is_by_command = request.method == Some(CopyMethod::Command);
-    let route = match auth::route(&request.user, &config) {
+    if request.step == CopyStep::Account {
+        return find_account_for_command(tier, mailbox, request);
+    }
+    let route = match auth::route_of_any([mailbox, request.user.trim()], &config) {
         // The check is about the backends. What concerns this user alone is reported by the next step.
         Err(_) if request.step == CopyStep::Check => None,
         route => route?,
@@ -35,7 +44,10 @@ pub(super) fn run(tier: &Tier, request: &StartCopy) -> Result<CopyStatus, CopyEr
     let source = caller.backend(request.from, route.as_ref())?;
     let target = caller.backend(request.to, route.as_ref())?;
     if is_optional && (source.login.is_none() || target.login.is_none()) {
-        return Ok(CopyStatus::default());
+        return Ok(CopyStatus {
+            finds_accounts: DoveadmSession::open(&caller, &source, "").is_ok(),
+            ..CopyStatus::default()
+        });
     }
     let method = request
         .method
@@ -44,11 +56,13 @@ pub(super) fn run(tier: &Tier, request: &StartCopy) -> Result<CopyStatus, CopyEr
             _ => CopyMethod::Dsync,
         });
     if request.step != CopyStep::Check {
-        caller.hold(&request.user, &source)?;
-        caller.hold(&request.user, &target)?;
+        caller.hold(mailbox, &source)?;
+        caller.hold(mailbox, &target)?;
     }
-    let step = Step {
+    let mut step = Step {
         request,
+        mailbox,
+        name: mailbox.to_owned(),
         route,
         method,
         caller,
@@ -56,8 +70,11 @@ pub(super) fn run(tier: &Tier, request: &StartCopy) -> Result<CopyStatus, CopyEr
         target,
     };
     step.check_settings(&step.target)?;
-    match request.step {
-        CopyStep::Auth | CopyStep::Check => step.check_backends(),
+    if request.step != CopyStep::Check {
+        step.name = step.find_account()?;
+    }
+    let status = match request.step {
+        CopyStep::Account | CopyStep::Auth | CopyStep::Check => return step.check_backends(),
         CopyStep::Inspect => step
             .check_userdbs(&step.target)
             .and_then(|()| step.find_sharers()),
@@ -67,7 +84,36 @@ pub(super) fn run(tier: &Tier, request: &StartCopy) -> Result<CopyStatus, CopyEr
             .map(|()| CopyStatus::default()),
         CopyStep::First => step.first_pass(),
         CopyStep::Last => step.last_pass(),
-    }
+    }?;
+    Ok(CopyStatus {
+        account: Some(step.name),
+        ..status
+    })
+}
+
+/// Asks the doveadm port of the old backend, which is all that Homing can reach without logins.
+fn find_account_for_command(
+    tier: &Tier,
+    mailbox: &str,
+    request: &StartCopy,
+) -> Result<CopyStatus, CopyError> {
+    let mut caller = Caller::new(tier, Duration::from_secs(request.seconds.into()))?;
+    let source = caller.backend(request.from, None)?;
+    let target = caller.backend(request.to, None)?;
+    caller.hold(mailbox, &source)?;
+    let account = Account {
+        caller: &caller,
+        backend: &source,
+        request,
+        mailbox,
+        name: mailbox,
+    };
+    let rules = tier.copies.registry.names().unwrap_or_default();
+    let search = AccountSearch::new(account, ProbeMethod::Doveadm, &rules);
+    Ok(CopyStatus {
+        account: Some(search.run(CopyMethod::Command, &target)?),
+        ..CopyStatus::default()
+    })
 }
 
 /// The listing is refused if the backend is reached by IMAP alone.
@@ -79,20 +125,8 @@ pub(super) fn list_users(tier: &Tier, backend: BackendId) -> Result<CopyStatus, 
             "{backend} has no doveadm port to list its users"
         )));
     }
-    let mut session = DoveadmSession::open(&caller, &backend, "")?;
-    let answer = session.ask_server(&["user", "--", "*"])?;
-    let unlisted = |why: &str| {
-        session.failure(format!(
-            "its userdb cannot list users, so use --from: {why}"
-        ))
-    };
-    if !answer.is_ok() {
-        return Err(unlisted(&answer.error()));
-    }
-    let list = serde_json::from_slice::<Value>(&answer.values);
-    let list = list.and_then(|mut list| serde_json::from_value(list["userList"].take()));
     Ok(CopyStatus {
-        users: list.map_err(|error| unlisted(&error.to_string()))?,
+        users: DoveadmSession::open(&caller, &backend, "")?.list_users()?,
         ..CopyStatus::default()
     })
 }
@@ -109,6 +143,10 @@ enum Standby {
 
 struct Step<'a> {
     request: &'a StartCopy,
+    /// Homing's name for the user.
+    mailbox: &'a str,
+    /// The name that the backends get.
+    name: String,
     /// What the auth service says of the user.
     route: Option<Route>,
     method: CopyMethod,
@@ -123,7 +161,29 @@ impl Step<'_> {
             caller: &self.caller,
             backend,
             request: self.request,
+            mailbox: self.mailbox,
+            name: &self.name,
         }
+    }
+
+    /// The name by which the backends know the user. The last pass keeps that of a first one which has found mail, since
+    /// each rejected login would prolong the suspension.
+    fn find_account(&self) -> Result<String, CopyError> {
+        let copies = &self.caller.tier.copies;
+        let first_pass = self.request.target_state.as_deref();
+        let copied =
+            first_pass.and_then(|id| copies.first_passes.account_with_mail(id, self.mailbox));
+        if let Some(name) = copied {
+            return Ok(name);
+        }
+        let probe_method = match self.method {
+            CopyMethod::Dsync => ProbeMethod::Doveadm,
+            CopyMethod::Imapc | CopyMethod::Command => ProbeMethod::Imap,
+        };
+        let rules = copies.registry.names().unwrap_or_default();
+        let source = self.account(&self.source);
+        // Mail that arrives between two probes makes one mailbox look like two.
+        repeated(|| AccountSearch::new(source, probe_method, &rules).run(self.method, &self.target))
     }
 
     /// Fails if the method lacks a port or a login, or would not be as private as the logins.
@@ -186,7 +246,7 @@ impl Step<'_> {
         match self.method {
             CopyMethod::Command => Ok(()),
             // doveadm would take the name for a pattern.
-            _ if self.request.user.contains(['*', '?']) => Err(CopyError::Refused(
+            _ if self.name.contains(['*', '?']) => Err(CopyError::Refused(
                 "doveadm cannot name a user with * or ?".to_owned(),
             )),
             CopyMethod::Imapc => check(target),
@@ -196,7 +256,7 @@ impl Step<'_> {
 
     fn find_sharers(&self) -> Result<CopyStatus, CopyError> {
         let account = self.account(&self.source);
-        let user = &self.request.user;
+        let user = &self.name;
         let has_logins = self.source.login.is_some() && self.target.login.is_some();
         let client = has_logins.then(|| ClientView::open(account)).transpose()?;
         match &client {
@@ -258,7 +318,12 @@ impl Step<'_> {
         let messages = state.messages;
         states.insert(self.target.id, state);
         let tier = self.caller.tier;
-        tier.copies.first_passes.keep(&tier.job, states);
+        tier.copies.first_passes.keep(FirstPass {
+            id: tier.job.clone(),
+            mailbox: self.mailbox.to_owned(),
+            account: self.name.clone(),
+            states,
+        });
         Ok(CopyStatus {
             messages,
             target_state: Some(tier.job.clone()),

@@ -11,6 +11,8 @@ use crate::identity::BackendId;
 pub enum CopyStep {
     /// Only checks that no auth service names the user's tag or backend.
     Auth,
+    /// Only finds the user's account by the doveadm port of the old backend, for an operator's command.
+    Account,
     /// Only checks the ports, TLS, the passwords and the rules for names of both backends. It opens no user's mailbox.
     Check,
     /// Only checks that both backends know the user, and finds with whom the user shares folders.
@@ -102,7 +104,7 @@ pub struct AcceptedDifference {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StartCopy {
-    /// The login name.
+    /// The login name, as the old backend knows it. Other spellings of it are tried too.
     pub user: String,
     /// What is done.
     pub step: CopyStep,
@@ -195,6 +197,12 @@ pub struct CopyStatus {
     /// From the check: both backends have a login for migrations.
     #[serde(default)]
     pub has_logins: bool,
+    /// From the check: the backends have no logins, but the step `account` can ask the old one.
+    #[serde(default)]
+    pub finds_accounts: bool,
+    /// The name by which the backends know the user; null: the step has not asked them.
+    #[serde(default)]
+    pub account: Option<String>,
     /// From the check: what the old backend has no service for.
     #[serde(default)]
     pub unserved: Vec<DifferenceKind>,

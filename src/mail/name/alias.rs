@@ -1,5 +1,7 @@
 //! Names that lead to another mailbox, from a file.
 
+use std::collections::BTreeSet;
+
 use homing_wire::text::in_quotes;
 
 use super::Rules;
@@ -189,6 +191,27 @@ impl Aliases {
     pub(super) fn domains(&self) -> impl Iterator<Item = &[u8]> {
         let aliases = self.targets.iter().map(|alias| alias.name);
         aliases.filter(|alias| alias.starts_with(b"@"))
+    }
+
+    /// The names that lead to a mailbox, sorted. Each link of a chain costs a pass over all aliases.
+    pub fn leading_to(&self, mailbox: &[u8]) -> Vec<Vec<u8>> {
+        let mut found = BTreeSet::new();
+        let mut targets = BTreeSet::from([mailbox.to_vec()]);
+        while !targets.is_empty() {
+            let mut names = BTreeSet::new();
+            for (alias, target) in self.targets.pairs() {
+                if target.starts_with(b"@") {
+                    let local_parts = targets.iter().filter_map(|name| name.strip_suffix(target));
+                    names.extend(local_parts.map(|local_part| [local_part, alias].concat()));
+                } else if targets.contains(target) {
+                    names.insert(alias.to_vec());
+                }
+            }
+            names.retain(|name| name != mailbox && self.resolve(name.clone()) == mailbox);
+            names.retain(|name| found.insert(name.clone()));
+            targets = names;
+        }
+        Vec::from_iter(found)
     }
 
     /// The mailbox that `name` leads to.

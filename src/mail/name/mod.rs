@@ -70,6 +70,26 @@ impl Rules {
         self.aliases.resolve(self.plain(typed))
     }
 
+    /// The names that a backend may have for this one if it has no default domain, or no domains at all: the name as it
+    /// was typed and that of its mailbox, each with and without the default domain.
+    pub fn domain_spellings(&self, typed: &[u8]) -> Vec<Vec<u8>> {
+        let names = [&self.mailbox(typed), typed];
+        names
+            .map(|name| self.with_and_without_default_domain(name))
+            .concat()
+    }
+
+    /// The name itself, and its other spelling if it has the default domain or none. Capitals stay.
+    pub fn with_and_without_default_domain(&self, name: &[u8]) -> Vec<Vec<u8>> {
+        let domain = self.default_domain.to_ascii_lowercase().into_bytes();
+        let other = match memchr::memrchr(b'@', name) {
+            _ if domain.is_empty() => None,
+            Some(at) => (name[at + 1..].eq_ignore_ascii_case(&domain)).then(|| name[..at].to_vec()),
+            None => Some([name, b"@", &domain].concat()),
+        };
+        [name.to_vec()].into_iter().chain(other).collect()
+    }
+
     /// Whose password a login with this name has, and whether that is a master user's.
     pub fn account(&self, typed: &[u8]) -> (Vec<u8>, bool) {
         let separator = self.master_separator.map_or(0, char::len_utf8);
@@ -167,6 +187,37 @@ mod tests {
         );
         assert_eq!(rules.mailbox(b"+x@y"), b"+x@y");
         assert_eq!(rules.mailbox(b"J\xdcRGEN@x"), b"j\xdcrgen@x");
+    }
+
+    #[test]
+    fn only_the_default_domain_is_added_or_dropped_in_other_spellings() {
+        let mut rules = Rules {
+            default_domain: "Example.org".into(),
+            ..Rules::default()
+        };
+        let spellings = |rules: &Rules, typed: &str| {
+            String::from_utf8(rules.domain_spellings(typed.as_bytes()).join(&b' ')).unwrap()
+        };
+        assert_eq!(
+            spellings(&rules, "Ann"),
+            "ann@example.org ann Ann Ann@example.org"
+        );
+        assert_eq!(
+            spellings(&rules, "Ann@EXAMPLE.org"),
+            "ann@example.org ann Ann@EXAMPLE.org Ann"
+        );
+        assert_eq!(spellings(&rules, "Ann@x"), "ann@x Ann@x");
+        rules.default_domain.clear();
+        assert_eq!(spellings(&rules, "Ann"), "ann Ann");
+    }
+
+    #[test]
+    fn aliases_are_found_by_their_mailbox() {
+        let text = "sales@x ann@x\ninfo@x sales@x\n@old @x\ninfo@old ben@x\nshop@x ben@x\n";
+        let aliases = Aliases::parse(text, &Rules::default()).unwrap();
+        let found = String::from_utf8(aliases.leading_to(b"ann@x").join(&b' ')).unwrap();
+        assert_eq!(found, "ann@old info@x sales@old sales@x");
+        assert!(aliases.leading_to(b"cem@y").is_empty());
     }
 
     #[test]

@@ -173,7 +173,7 @@ impl<'a> ClientView<'a> {
                 is_whole &= reply.is_ok;
                 if reply.is_ok {
                     self.account
-                        .judge(all.add_imap_acl(folder, &request.user, &reply))?;
+                        .judge(all.add_imap_acl(folder, self.account.name, &reply))?;
                 }
             }
             if is_whole {
@@ -428,7 +428,7 @@ impl View for ClientView<'_> {
                 &name,
                 &below_prefix,
                 namespace.separator,
-                &self.account.request.user,
+                self.account.name,
             ))
         };
         Ok(names.iter().filter_map(owner).collect())

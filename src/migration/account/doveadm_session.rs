@@ -4,6 +4,7 @@ use std::fmt::Display;
 
 use homing_dial::backend::UpstreamError;
 use homing_mail::doveadm::{CommandAnswer, DoveadmClient, DoveadmError, DoveadmReply};
+use serde_json::Value;
 
 use super::maildir_fault;
 use crate::CopyError;
@@ -81,6 +82,22 @@ impl<'a> DoveadmSession<'a> {
     pub fn ask_server(&mut self, words: &[&str]) -> Result<CommandAnswer, CopyError> {
         self.connection.dialogue().command("", words);
         self.answer(words[0], &mut || {})
+    }
+
+    /// The users of the backend's userdb. A static one lists nobody.
+    pub fn list_users(&mut self) -> Result<Vec<String>, CopyError> {
+        let answer = self.ask_server(&["user", "--", "*"])?;
+        let unlisted = |why: &dyn Display| {
+            self.failure(format!(
+                "its userdb cannot list users, so use --from: {why}"
+            ))
+        };
+        if !answer.is_ok() {
+            return Err(unlisted(&answer.error()));
+        }
+        let list = serde_json::from_slice::<Value>(&answer.values);
+        let list = list.and_then(|mut list| serde_json::from_value(list["userList"].take()));
+        list.map_err(|error| unlisted(&error))
     }
 
     /// Runs a command that must succeed, and returns its values.

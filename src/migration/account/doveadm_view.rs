@@ -12,6 +12,7 @@ use serde_json::Value;
 use super::maildir_faults::misnamed_folder;
 use super::{Account, Compilation, DoveadmSession, PROBE, Rejection, View};
 use crate::CopyError;
+use crate::account_name::NAME_SETTINGS;
 use crate::inventory::doveadm::{
     BELOW_INBOX, Detail, PERSONAL_FOLDERS, STATUS, column, metadata_property, rows, single_value,
 };
@@ -50,25 +51,32 @@ impl<'a> DoveadmView<'a> {
         let Account {
             caller,
             backend,
-            request,
+            mailbox,
+            name,
+            ..
         } = self.account;
-        let user = &request.user;
-        let Some(fields) = self.look_up(user)? else {
+        let Some(theirs) = self.userdb_name()? else {
             return Err(CopyError::Refused(format!(
-                "the userdb of {backend} does not know the user"
+                "the userdb of {backend} does not know the user {name}: give the name as the user logs in"
             )));
         };
-        // Without that field the backend keeps the name.
-        let theirs = fields[user]["user"].as_str().unwrap_or(user);
         let rules = caller.tier.copies.registry.names().unwrap_or_default();
-        if home_key(&rules.mailbox(theirs.as_bytes())) == home_key(user.as_bytes()) {
+        if home_key(&rules.mailbox(theirs.as_bytes())) == home_key(mailbox.as_bytes()) {
             return Ok(());
         }
         Err(CopyError::Failed(format!(
-            "{backend} opens the mailbox {} for {user}, which is another one for Homing: compare \
-             auth_default_domain, auth_username_translation and username_alias_file with its settings",
+            "{backend} opens the mailbox {} for {name}, which is another one for Homing: compare {NAME_SETTINGS} \
+             with its settings",
             shown(theirs.as_bytes())
         )))
+    }
+
+    /// The account's name as the userdb rewrites it. `None`: the userdb does not know the name.
+    pub fn userdb_name(&self) -> Result<Option<String>, CopyError> {
+        let name = self.account.name;
+        // Without that field the backend keeps the name.
+        let rewritten = |fields: Value| fields[name]["user"].as_str().unwrap_or(name).to_owned();
+        Ok(self.look_up(name)?.map(rewritten))
     }
 
     /// The answer of the userdb. `None`: it does not know the name.
@@ -279,13 +287,21 @@ fn read_metadata(
     Ok(true)
 }
 
-/// The status of the folders that fit. A parent that cannot be selected is "not found", and the others are still shown.
+/// The status of the folders that fit.
 fn status(session: &mut DoveadmSession<'_>, patterns: &[&str]) -> Result<Vec<u8>, CopyError> {
-    let answer = session.ask(&[&STATUS[..], patterns].concat())?;
-    match answer.status == "-NOTFOUND" {
-        true => Ok(answer.values),
-        false => session.values_of(answer),
+    status_values(session, &[&STATUS[..], patterns].concat())
+}
+
+/// Runs a `mailbox status`. A parent that cannot be selected is "not found", and the others are still shown.
+pub(super) fn status_values(
+    session: &mut DoveadmSession<'_>,
+    command: &[&str],
+) -> Result<Vec<u8>, CopyError> {
+    let answer = session.ask(command)?;
+    if answer.status == "-NOTFOUND" {
+        return Ok(answer.values);
     }
+    session.values_of(answer)
 }
 
 /// Where the backend looks for a folder. It resolves no links.
@@ -453,7 +469,7 @@ impl View for DoveadmView<'_> {
                     &name,
                     below_prefix,
                     separator,
-                    &request.user,
+                    self.account.name,
                 ));
             }
         }

@@ -8,6 +8,7 @@
 //! | `doveadm_view` | reads and corrects by doveadm |
 //! | `client_view` | reads and corrects by IMAP, POP3 and ManageSieve |
 //! | `maildir_faults` | the remedies for files at which Dovecot stops |
+//! | `probe` | which mailbox a name opens, and whether that has mail |
 //! | `proof` | shows that a migration's login opens the right mailbox, and all of it |
 
 mod client_view;
@@ -15,6 +16,7 @@ mod doveadm_session;
 mod doveadm_view;
 mod mail_session;
 mod maildir_faults;
+mod probe;
 mod proof;
 
 use std::collections::BTreeSet;
@@ -31,6 +33,7 @@ pub(super) use client_view::ClientView;
 pub(super) use doveadm_session::DoveadmSession;
 pub(super) use doveadm_view::DoveadmView;
 pub(super) use maildir_faults::maildir_fault;
+pub(super) use probe::{MailboxProbe, ProbeMethod};
 
 /// A name that no folder or script has, and no setting takes.
 pub(super) const PROBE: &str = "homing-probe-5f1c9a7e";
@@ -41,12 +44,21 @@ pub(super) struct Account<'a> {
     pub caller: &'a Caller<'a>,
     pub backend: &'a CopyBackend,
     pub request: &'a StartCopy,
+    /// Homing's name for the user, which is the key of records. Backends may not know it.
+    pub mailbox: &'a str,
+    /// The name that the backend gets.
+    pub name: &'a str,
 }
 
 impl<'a> Account<'a> {
+    /// The same user under another name.
+    pub fn named(self, name: &'a str) -> Account<'a> {
+        Account { name, ..self }
+    }
+
     /// Connects to the doveadm port.
     pub fn doveadm(&self) -> Result<DoveadmSession<'a>, CopyError> {
-        DoveadmSession::open(self.caller, self.backend, &self.request.user)
+        DoveadmSession::open(self.caller, self.backend, self.name)
     }
 
     /// Answers that cannot be true refuse the user.

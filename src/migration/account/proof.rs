@@ -18,7 +18,7 @@ const OWNERS_VIEW: &str = "With Dovecot's ACL plugin a master login must get the
 
 impl<'a> Account<'a> {
     pub(super) fn log_in(&self, protocol: Protocol) -> Result<MailSession<'a>, LoginFailure> {
-        MailSession::open(*self, protocol, Some(&self.request.user))
+        MailSession::open(*self, protocol, Some(self.name))
     }
 
     /// Fails if the master login opens the INBOX of a user who does not exist.
@@ -26,7 +26,7 @@ impl<'a> Account<'a> {
         if self.backend.migration_login()?.master_user.is_none() {
             return Ok(());
         }
-        let user = &self.request.user;
+        let user = self.name;
         let domain = user.rfind('@').map_or("", |at| &user[at..]);
         let made_up = format!("no-such-user-{:08x}{domain}", random::seed() as u32);
         let unproved = |error: CopyError| {
@@ -84,7 +84,7 @@ impl<'a> Account<'a> {
         let acl = imap::acl(&session.ask(&[b"GETACL INBOX"])?).unwrap_or_default();
         match acl
             .keys()
-            .any(|identifier| imap::is_owner(identifier, &self.request.user))
+            .any(|identifier| imap::is_owner(identifier, self.name))
         {
             true => Ok(()),
             false => {

@@ -38,7 +38,8 @@ impl Arguments {
         let Account {
             caller,
             backend,
-            request,
+            name: user,
+            ..
         } = source.account;
         let snapshot = caller.tier.user_table.snapshot();
         let (plan, _) = caller
@@ -68,7 +69,7 @@ impl Arguments {
         );
         set("port", port.to_string().as_bytes());
         set("ssl", tls.as_bytes());
-        set("user", request.user.as_bytes());
+        set("user", user.as_bytes());
         set(
             "master_user",
             login.master_user.as_deref().unwrap_or_default().as_bytes(),

@@ -304,14 +304,14 @@ fn a_user_is_resumed_only_where_the_command_and_all_maps_agree() {
     tier.assert_kept_out("ann@x");
     migrate(
         "Ann@x",
-        &format!("env | grep ^HOMING_[UON] | sort > env; {GOOD}"),
+        &format!("env | grep ^HOMING_[MUON] | sort > env; {GOOD}"),
         0,
         "ann@x: migrated",
     );
     let (old, new) = (tier.backend(OLD), tier.backend(NEW));
     let told = format!(
-        "HOMING_NEW_BACKEND={new}\nHOMING_NEW_BACKEND_NAME=\nHOMING_NEW_TAG=new\n\
-         HOMING_OLD_BACKEND={old}\nHOMING_OLD_BACKEND_NAME=\nHOMING_OLD_TAG=old\nHOMING_USER=ann@x\n"
+        "HOMING_MAILBOX=ann@x\nHOMING_NEW_BACKEND={new}\nHOMING_NEW_BACKEND_NAME=\nHOMING_NEW_TAG=new\n\
+         HOMING_OLD_BACKEND={old}\nHOMING_OLD_BACKEND_NAME=\nHOMING_OLD_TAG=old\nHOMING_USER=Ann@x\n"
     );
     assert_eq!((tier.read("env"), tier.home("ann@x")), (told, Some(NEW)));
     migrate("ann@x", GOOD, 0, "already at new");

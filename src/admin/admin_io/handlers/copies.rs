@@ -13,11 +13,11 @@ fn started(id: Result<String, CopyError>) -> Handled<CopyStarted> {
 }
 
 impl Handle<StartCopy> for Handlers<'_> {
-    fn handle(&self, mut request: StartCopy) -> Handled<CopyStarted> {
+    fn handle(&self, request: StartCopy) -> Handled<CopyStarted> {
         check_name(&request.user)?;
-        request.user = self.setup.mailbox(&request.user);
+        let mailbox = self.setup.mailbox(&request.user);
         let copies = &self.daemon.copies;
-        started(copies.start_copy(&self.daemon.user_table, request))
+        started(copies.start_copy(&self.daemon.user_table, mailbox, request))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Users migrate from Dovecot 2.3 to 2.4 and back by the manual's command (docs/migrate/dovecot-2.4.md), while Postfix
 //! delivers and clients read. Clients and the backends' disks are the judges.
 
+mod account_names;
 mod namespaces;
 mod privacy;
 mod refusals;

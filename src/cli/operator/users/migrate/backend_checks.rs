@@ -84,6 +84,12 @@ impl<'a> BackendChecks<'a> {
         status.is_some_and(|status| status.method.is_some())
     }
 
+    /// Whether the proxy cannot do that, but can ask the old backends for the name of an account.
+    pub fn finds_accounts(&self, old_tag: &str, new_tag: &str) -> bool {
+        let status = self.tags.get(&[old_tag, new_tag].map(str::to_owned));
+        status.is_some_and(|status| status.finds_accounts)
+    }
+
     /// The request for a step, without the result of an earlier one.
     pub fn request(&self, step: CopyStep, user: &str, route: &Route) -> StartCopy {
         let args = self.args;
@@ -153,7 +159,7 @@ impl<'a> BackendChecks<'a> {
             };
             let mut first_failure = None;
             let is_untried =
-                |user: &&PlannedUser| failures.rank(&user.home.user, &user.wanted.tag).is_none();
+                |user: &&PlannedUser| failures.rank(&user.wanted.user, &user.wanted.tag).is_none();
             let (untried, failed): (Vec<_>, Vec<_>) =
                 plan.users.iter().filter(is_fit).partition(is_untried);
             let covers_all = untried.len() + failed.len() <= TRIAL_USERS;
@@ -176,7 +182,7 @@ impl<'a> BackendChecks<'a> {
                             "the trial with {} has failed: {}",
                             user.home.user, status.detail
                         );
-                        failures.add(&user.home.user, &user.wanted.tag);
+                        failures.add(&user.wanted.user, &user.wanted.tag);
                         if covers_all || position < untried.len() {
                             first_failure.get_or_insert(text);
                         }
@@ -199,7 +205,7 @@ impl<'a> BackendChecks<'a> {
         client: &mut Client,
     ) -> Result<CopyStatus, Failure> {
         match find_route(user, client)? {
-            Some(route) => finish_at_proxy(client, self.request(step, &user.home.user, &route)),
+            Some(route) => finish_at_proxy(client, self.request(step, &user.wanted.user, &route)),
             None => Ok(CopyStatus {
                 state: CopyState::Failed,
                 detail:

@@ -9,7 +9,7 @@ use crate::operator::failure::Failure;
 use homing_api::requests::{ApiError, TypedRequest};
 use homing_core::Mono;
 use homing_os::clock;
-use homing_wire::copy::{CopyStarted, CopyState, CopyStatus, ShowCopy, StartCopy};
+use homing_wire::copy::{CopyStarted, CopyState, CopyStatus, CopyStep, ShowCopy, StartCopy};
 
 /// Between two questions about a check or a listing.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -47,6 +47,7 @@ pub(super) struct MessageCount {
 /// A step at the proxy.
 pub(super) struct ProxyCopy {
     id: String,
+    pub(super) step: CopyStep,
     /// Since when the proxy cannot be asked.
     silent_since: Option<Mono>,
     /// How long that may last, in nanoseconds.
@@ -62,6 +63,7 @@ impl ProxyCopy {
         link: &mut ReconnectingClient<'_>,
     ) -> Result<ProxyCopy, LinkError> {
         Ok(ProxyCopy {
+            step: request.step,
             id: link.call(request)?.id,
             silent_since: None,
             patience,

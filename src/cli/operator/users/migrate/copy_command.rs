@@ -38,7 +38,8 @@ impl CopyCommand {
     /// `backends` has the present addresses of named backends.
     pub(super) fn prepare(
         text: &str,
-        user: &str,
+        account: &str,
+        mailbox: &str,
         new_tag: &str,
         route: &Route,
         backends: &[Host],
@@ -50,7 +51,8 @@ impl CopyCommand {
         let mut command = Command::new("sh");
         command
             .args(["-c", GATE, text])
-            .env("HOMING_USER", user)
+            .env("HOMING_USER", account)
+            .env("HOMING_MAILBOX", mailbox)
             .env("HOMING_OLD_TAG", &route.old_tag)
             .env("HOMING_NEW_TAG", new_tag)
             .env("HOMING_OLD_BACKEND", old.address)

@@ -12,7 +12,7 @@ use crate::operator::connection::client::Client;
 use crate::operator::display::output::{self, Table};
 use crate::operator::failure::{Failure, Outcome};
 use homing_mail::name::home_key;
-use homing_wire::copy::{CopyState, CopyStep};
+use homing_wire::copy::{CopyState, CopyStatus, CopyStep};
 use homing_wire::words::first_few;
 
 #[derive(Serialize)]
@@ -47,11 +47,19 @@ pub(super) fn show(
             _ if old_tag == new_tag => "stays".to_owned(),
             _ if planned.is_repeated => "listed twice".to_owned(),
             (None, Err(failure)) => format!("fails: {}", failure.text),
-            (None, Ok(checks)) if !checks.can_inspect(&old_tag, &new_tag) => {
+            (None, Ok(checks)) if checks.can_inspect(&old_tag, &new_tag) => {
+                let status = checks.finish_step(CopyStep::Inspect, planned, client)?;
+                action(planned, status, &planned_by_key, client, args)?
+            }
+            (None, Ok(checks)) if checks.finds_accounts(&old_tag, &new_tag) => {
+                is_unchecked = true;
+                let status = checks.finish_step(CopyStep::Account, planned, client)?;
+                action(planned, status, &planned_by_key, client, args)?
+            }
+            (None, Ok(_)) => {
                 is_unchecked = true;
                 "migrates".to_owned()
             }
-            (None, Ok(checks)) => inspect(planned, checks, &planned_by_key, client, args)?,
         };
         rows.push(PlannedMigration {
             user: &wanted.user,
@@ -77,15 +85,14 @@ pub(super) fn show(
     Ok(Outcome::default())
 }
 
-/// Asks the backends about a user. `planned_by_key`: the users who would move.
-fn inspect(
+/// What would happen to a user of whom the backends have given this `status`. `planned_by_key`: the users who would move.
+fn action(
     user: &PlannedUser,
-    checks: &BackendChecks<'_>,
+    status: CopyStatus,
     planned_by_key: &BTreeMap<Vec<u8>, &PlannedUser>,
     client: &mut Client,
     args: &MigrateArgs,
 ) -> Result<String, Failure> {
-    let status = checks.finish_step(CopyStep::Inspect, user, client)?;
     if status.state != CopyState::Done {
         return Ok(format!("fails: {}", status.detail));
     }
@@ -104,6 +111,10 @@ fn inspect(
             _ => outsiders.push(home.user),
         }
     }
+    let migrates = match status.account {
+        Some(account) if account != user.wanted.user => format!("migrates as {account}"),
+        _ => "migrates".to_owned(),
+    };
     Ok(match (outsiders.is_empty(), partners.is_empty()) {
         (false, _) if !args.split_shared => {
             format!(
@@ -112,8 +123,8 @@ fn inspect(
             )
         }
         (_, false) if !args.split_shared => {
-            format!("migrates together with {}", first_few(&partners, ", "))
+            format!("{migrates} together with {}", first_few(&partners, ", "))
         }
-        _ => "migrates".to_owned(),
+        _ => migrates,
     })
 }

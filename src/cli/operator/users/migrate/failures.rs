@@ -1,8 +1,8 @@
 //! The users who have failed in earlier runs. They come last, so that a repeated run reaches the others.
 //!
-//! The file has a line for each failure: the new tag, a TAB, and the mailbox. Runs only append to it, so several may share
-//! it. It decides nothing about mail, so a run goes on without it. `--from` reads it too, perhaps after an editor
-//! has saved it.
+//! The file has a line for each failure: the new tag, a TAB, and the name as it was given. Runs only append to it, so
+//! several may share it. It decides nothing about mail, so a run goes on without it. `--from` reads it too, perhaps after
+//! an editor has saved it.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -12,7 +12,6 @@ use std::mem::take;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use homing_mail::name::home_key;
 use homing_mail::user_map::KnownTags;
 use homing_wire::text;
 use nix::fcntl::OFlag;
@@ -112,7 +111,7 @@ fn open(path: &Path, options: &mut OpenOptions) -> io::Result<File> {
 }
 
 fn line(mailbox: &str, tag: &str) -> Vec<u8> {
-    [tag.as_bytes(), b"\t", &home_key(mailbox.as_bytes())].concat()
+    [tag.as_bytes(), b"\t", mailbox.trim().as_bytes()].concat()
 }
 
 /// One failure, as `--from` reads it.

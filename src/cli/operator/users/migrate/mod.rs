@@ -77,8 +77,8 @@ pub(crate) struct MigrateArgs {
     /// Migrate the users of this file, one on each line; - is standard input. A second column of tags overrides TAG.
     #[arg(long, value_name = "FILE")]
     from: Option<PathBuf>,
-    /// Copy by this shell command, and not by dsync. Its environment has HOMING_USER, HOMING_OLD_TAG, HOMING_NEW_TAG,
-    /// HOMING_OLD_BACKEND and HOMING_NEW_BACKEND. Named backends also give HOMING_OLD_BACKEND_NAME and
+    /// Copy by this shell command, and not by dsync. Its environment has HOMING_USER, HOMING_MAILBOX, HOMING_OLD_TAG,
+    /// HOMING_NEW_TAG, HOMING_OLD_BACKEND and HOMING_NEW_BACKEND. Named backends also give HOMING_OLD_BACKEND_NAME and
     /// HOMING_NEW_BACKEND_NAME.
     #[arg(long, value_name = "COMMAND")]
     run: Option<String>,
@@ -124,7 +124,7 @@ pub(crate) struct MigrateArgs {
     /// Only show which users would go from which tag to which.
     #[arg(long)]
     dry_run: bool,
-    /// Login name.
+    /// Login name, as the old backend knows it.
     #[arg(required_unless_present_any = ["from", "domain", "all_of"])]
     user: Option<String>,
     /// The new tag, in place of --to.

@@ -159,7 +159,7 @@ impl Plan {
     /// Puts the users last who have failed before. One who is left suspended must not wait.
     pub(super) fn defer(&mut self, failures: &FailureLog) {
         self.users.sort_by_cached_key(|user| {
-            let rank = failures.rank(&user.home.user, &user.wanted.tag);
+            let rank = failures.rank(&user.wanted.user, &user.wanted.tag);
             rank.filter(|_| user.home.suspension.is_none())
         });
     }
@@ -190,7 +190,7 @@ impl Plan {
     pub(super) fn confirm(&self, args: &MigrateArgs, uses_records: bool) -> Result<(), Failure> {
         if self.tell_renamed() {
             ask(
-                "Migrate these mailboxes, and not accounts with the names as given",
+                "Give these mailboxes the new home, under all their names",
                 args,
             )?;
         }
@@ -219,6 +219,7 @@ impl Plan {
                     Ending::new(Verdict::Skipped, "listed twice"),
                 ),
                 None => jobs.push(Job::new(
+                    user.home.user.clone(),
                     name,
                     tag,
                     Membership::alone(jobs.len(), &user.home.user),

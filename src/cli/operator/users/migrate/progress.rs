@@ -52,6 +52,9 @@ pub(super) struct Ending {
     #[serde(rename = "result")]
     pub(super) verdict: Verdict,
     detail: String,
+    /// The name by which the backends know the user.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) account: Option<String>,
     /// The messages of a mailbox that was compared.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) messages: Option<u64>,
@@ -73,6 +76,7 @@ impl Ending {
         Ending {
             verdict,
             detail: detail.into(),
+            account: None,
             messages: None,
             suspended_ms: None,
             accepted: Box::default(),
@@ -241,7 +245,10 @@ impl<'a> Progress<'a> {
         self.counts[at] += 1;
         self.messages += ending.messages.unwrap_or(0);
         let done: usize = self.counts.iter().sum();
-        let line = format!("{user}: {}: {}", VERDICTS[at].1, ending.detail);
+        let mut line = format!("{user}: {}: {}", VERDICTS[at].1, ending.detail);
+        if let Some(account) = ending.account.as_ref().filter(|account| **account != user) {
+            line += &format!("; the account is {account}");
+        }
         if let Some(bar) = self.bar.take_if(|_| self.total == 1) {
             bar.finish_and_clear();
         }

@@ -220,9 +220,9 @@ impl<'a, 'p> Run<'a, 'p> {
             match ending.verdict {
                 Verdict::Migrated => self.failures_in_a_row = 0,
                 Verdict::Failed => {
-                    let is_new = self.failures.rank(&job.user, &job.tag).is_none();
+                    let is_new = self.failures.rank(&job.given, &job.tag).is_none();
                     self.failures_in_a_row += u32::from(is_new);
-                    self.failures.add(&job.user, &job.tag);
+                    self.failures.add(&job.given, &job.tag);
                 }
                 Verdict::Suspended => self.failures_in_a_row += 1,
                 _ => {}

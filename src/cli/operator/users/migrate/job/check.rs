@@ -16,10 +16,6 @@ impl Job {
         report: UserReport<'_>,
         shared: &mut Shared<'_>,
     ) -> Result<Step, Step> {
-        if let Some(home) = report.homes().next().filter(|_| !self.is_known) {
-            self.user.clone_from(&home.user);
-            self.is_known = true;
-        }
         let why = report.suspension();
         let note = why.and_then(MigrationNote::parse);
         self.is_inherited = note.is_some() && (self.is_inherited || note != self.note);
@@ -71,6 +67,11 @@ impl Job {
             _ if self.is_prepared => None,
             None if !self.is_inherited => Some(CopyStep::First),
             _ if shared.checks.can_inspect(&route.old_tag, &self.tag) => Some(CopyStep::Inspect),
+            _ if self.findings.account.is_none()
+                && shared.checks.finds_accounts(&route.old_tag, &self.tag) =>
+            {
+                Some(CopyStep::Account)
+            }
             _ => (shared.checks_auth && !self.is_inherited).then_some(CopyStep::Auth),
         }
     }

@@ -22,7 +22,13 @@ impl Job {
         let next = match &mut self.stage {
             Stage::Orphan(session) if session_member(*session).is_none() => Stage::Checking,
             Stage::Preparing(copy, route) => match copy.poll(&mut shared.link)? {
+                CopyEnd::Done(status) if copy.step == CopyStep::Account => {
+                    self.findings.account =
+                        Some(status.account.unwrap_or_else(|| self.user.clone()));
+                    Stage::Prepared
+                }
                 CopyEnd::Done(status) => {
+                    self.findings.note_account(&status);
                     if !shared.args.split_shared {
                         self.membership.learn(&status, route);
                     }
@@ -44,6 +50,7 @@ impl Job {
             },
             Stage::Running(copy, route) => match copy.poll(&mut shared.link)? {
                 CopyEnd::Done(status) => {
+                    self.findings.note_account(&status);
                     self.findings.comparison =
                         matches!(copy, RunningCopy::AtProxy(_)).then_some(status);
                     if self.findings.comparison.is_none()
@@ -94,7 +101,7 @@ impl Job {
         let args = shared.args;
         let request = StartCopy {
             target_state: self.target_state.clone(),
-            ..shared.checks.request(step, &self.user, route)
+            ..shared.checks.request(step, &self.given, route)
         };
         ProxyCopy::start(
             request,

@@ -6,6 +6,8 @@ use homing_wire::copy::CopyStatus;
 
 #[derive(Default)]
 pub(in crate::operator::users::migrate) struct Findings {
+    /// The name by which the backends know the user. `None`: they have not been asked.
+    pub(super) account: Option<String>,
     /// The preparation has found shared or public folders.
     pub(super) shares_folders: bool,
     /// What the proxy has found in its comparison.
@@ -17,8 +19,16 @@ pub(in crate::operator::users::migrate) struct Findings {
 }
 
 impl Findings {
-    /// Adds the length of the suspension, and what was compared and what was not.
+    /// Keeps the account that a step has found.
+    pub(super) fn note_account(&mut self, status: &CopyStatus) {
+        if status.account.is_some() {
+            self.account.clone_from(&status.account);
+        }
+    }
+
+    /// Adds the account, the length of the suspension, and what was compared and what was not.
     pub(crate) fn added_to(&self, mut ending: Ending) -> Ending {
+        ending.account.clone_from(&self.account);
         let times = self.suspended.zip(self.resumed);
         ending.suspended_ms = times.map(|(from, to)| to.since(from) / 1_000_000);
         match &self.comparison {

@@ -103,8 +103,10 @@ pub(super) enum Step {
 }
 
 pub(super) struct Job {
-    /// The user's name as it was typed, and after the first report as the proxies name it.
+    /// The name of the mailbox, as the proxies have it in records.
     pub(super) user: String,
+    /// The name in the operator's list.
+    pub(super) given: String,
     pub(super) tag: String,
     /// When the job was last asked about.
     pub(super) asked: Mono,
@@ -112,7 +114,6 @@ pub(super) struct Job {
     pub(super) waits_since: Option<Mono>,
     pub(super) membership: Membership,
     stage: Stage,
-    is_known: bool,
     /// The suspension that this job has made or taken over.
     note: Option<MigrationNote>,
     /// An earlier run had left the user suspended.
@@ -144,14 +145,14 @@ fn over(verdict: Verdict, text: impl Into<String>) -> Step {
 }
 
 impl Job {
-    pub(super) fn new(user: String, tag: String, membership: Membership) -> Job {
+    pub(super) fn new(user: String, given: String, tag: String, membership: Membership) -> Job {
         Job {
             user,
+            given,
             tag,
             asked: Mono(0),
             waits_since: None,
             stage: Stage::Checking,
-            is_known: false,
             note: None,
             is_inherited: false,
             is_prepared: false,
@@ -161,6 +162,16 @@ impl Job {
             count: MessageCount::default(),
             findings: Findings::default(),
         }
+    }
+
+    /// The name for the operator's command. If no backend can be asked, that is the given name with its capitals and its
+    /// domain. But an alias or a name with an address extension is rarely an account.
+    fn account(&self) -> &str {
+        let given = self.given.trim();
+        let rest = self.user.strip_prefix(&given.to_ascii_lowercase());
+        let is_spelling = rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('@'));
+        let assumed = if is_spelling { given } else { &self.user };
+        self.findings.account.as_deref().unwrap_or(assumed)
     }
 
     /// Whether the job counts for `--parallel`.

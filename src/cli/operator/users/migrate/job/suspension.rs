@@ -35,8 +35,15 @@ impl Job {
             true => shared.link.hosts()?,
             false => Vec::new(),
         };
-        CopyCommand::prepare(text, &self.user, &self.tag, route, &backends)
-            .map_err(|error| self.give_up(&format!("sh cannot be started: {error}")))
+        CopyCommand::prepare(
+            text,
+            self.account(),
+            &self.user,
+            &self.tag,
+            route,
+            &backends,
+        )
+        .map_err(|error| self.give_up(&format!("sh cannot be started: {error}")))
     }
 
     pub(super) fn suspend(&mut self, route: Route, shared: &mut Shared<'_>) -> Result<Step, Step> {
