@@ -4,11 +4,11 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use mio::net::UnixStream;
 use mio::{Interest, Registry, Token};
 
 use crate::credentials::Names;
-use crate::encoding::{decimal, encode};
 use crate::lines::{Inbox, Outbox, Reading};
 use crate::plan::{Plan, Target};
 use crate::stub_auth::{Answers, StubConfig};
@@ -296,7 +296,7 @@ impl Protocol {
         match self.kind {
             Kind::Login => {
                 out.extend_from_slice(b"VERSION\t1\t2\nCPID\t");
-                out.extend_from_slice(decimal(cpid, &mut [0; 10]));
+                out.extend_from_slice(itoa::Buffer::new().format(cpid).as_bytes());
                 out.push(b'\n');
             }
             Kind::Userdb => out.extend_from_slice(b"VERSION\t1\t0\n"),
@@ -319,25 +319,28 @@ impl Protocol {
         match self.kind {
             Kind::Login => {
                 out.extend_from_slice(b"AUTH\t");
-                out.extend_from_slice(decimal(id, &mut [0; 10]));
+                out.extend_from_slice(itoa::Buffer::new().format(id).as_bytes());
                 out.extend_from_slice(&self.parameters);
                 plain.clear();
                 plain.push(0);
                 plain.extend_from_slice(names.of(login.user));
                 plain.push(0);
                 names.password(login.user, login.wrong, plain);
-                encode(plain, out);
+                let start = out.len();
+                out.resize(start + plain.len().div_ceil(3) * 4, 0);
+                let encoded = BASE64_STANDARD.encode_slice(&*plain, &mut out[start..]);
+                encoded.expect("base64 has four letters for three bytes");
             }
             Kind::Userdb => {
                 out.extend_from_slice(b"PASS\t");
-                out.extend_from_slice(decimal(id, &mut [0; 10]));
+                out.extend_from_slice(itoa::Buffer::new().format(id).as_bytes());
                 out.push(b'\t');
                 out.extend_from_slice(names.of(login.user));
                 out.extend_from_slice(&self.userdb_parameters);
             }
             Kind::Authreply => {
                 let user = names.of(login.user);
-                return auth.reply(decimal(id, &mut [0; 10]), user, b"pw", out);
+                return auth.reply(itoa::Buffer::new().format(id).as_bytes(), user, b"pw", out);
             }
         }
         out.push(b'\n');

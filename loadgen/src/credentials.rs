@@ -1,7 +1,6 @@
 //! User names and passwords, written without allocating.
 
 use crate::accounts::Accounts;
-use crate::encoding::decimal;
 use crate::plan::Plan;
 
 /// Writes names and passwords: from a pattern, or from a list.
@@ -35,7 +34,8 @@ impl Names {
             return accounts.name(user);
         }
         self.buffer.truncate(self.prefix);
-        self.buffer.extend_from_slice(decimal(user, &mut [0; 10]));
+        self.buffer
+            .extend_from_slice(itoa::Buffer::new().format(user).as_bytes());
         self.buffer.extend_from_slice(&self.suffix);
         &self.buffer
     }
@@ -47,7 +47,7 @@ impl Names {
             (None, (before, after)) => {
                 out.extend_from_slice(before);
                 if let Some(after) = after {
-                    out.extend_from_slice(decimal(user, &mut [0; 10]));
+                    out.extend_from_slice(itoa::Buffer::new().format(user).as_bytes());
                     out.extend_from_slice(after);
                 }
             }

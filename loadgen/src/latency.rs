@@ -2,12 +2,12 @@
 
 use std::io;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use hdrhistogram::Histogram;
 use hdrhistogram::serialization::{Deserializer, Serializer, V2DeflateSerializer};
 use homing_wire::ranks::per_mille;
 use serde::{Deserialize, Serialize};
 
-use crate::encoding::{decode, encode};
 use crate::error::Error;
 
 /// Latencies up to ten minutes are told apart, to three digits.
@@ -74,14 +74,10 @@ pub(crate) fn encoded(histogram: &Histogram<u64>) -> Result<String, Error> {
     written.map_err(|error| {
         Error::kernel("cannot write a histogram")(io::Error::other(error.to_string()))
     })?;
-    let mut text = Vec::new();
-    encode(&bytes, &mut text);
-    Ok(String::from_utf8_lossy(&text).into_owned())
+    Ok(BASE64_STANDARD.encode(bytes))
 }
 
 /// The inverse of [`encoded`].
 pub(crate) fn decoded(text: &str) -> Option<Histogram<u64>> {
-    let mut bytes = Vec::new();
-    let is_base64 = decode(text.as_bytes(), &mut bytes);
-    from_bytes(&bytes).ok().filter(|_| is_base64)
+    from_bytes(&BASE64_STANDARD.decode(text).ok()?).ok()
 }

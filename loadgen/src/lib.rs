@@ -34,7 +34,7 @@
 //! | `compare`, `merge`, `search`, `objective` | what several runs tell, and what they must hold |
 //! | `stub_auth` | the auth server |
 //! | `clock`, `limits`, `pin`, `rng` | the machine |
-//! | `encoding`, `text_file` | numbers and base64; text files of users |
+//! | `text_file` | text files of users |
 
 use std::sync::atomic::AtomicBool;
 
@@ -45,7 +45,6 @@ mod client;
 mod clock;
 mod compare;
 mod credentials;
-mod encoding;
 mod ended;
 mod ending;
 mod engine;

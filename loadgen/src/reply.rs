@@ -1,7 +1,5 @@
 //! What a director answered.
 
-use crate::encoding::number;
-
 /// One reply line, as far as the generator cares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reply<'a> {
@@ -77,6 +75,11 @@ impl<'a> Iterator for Fields<'a> {
         self.rest = self.rest.get(end + 1..).unwrap_or_default();
         Some(field)
     }
+}
+
+/// Reads a decimal number; `None` if it is not one or does not fit.
+pub(crate) fn number(text: &[u8]) -> Option<u32> {
+    str::from_utf8(text).ok()?.parse().ok()
 }
 
 #[cfg(test)]

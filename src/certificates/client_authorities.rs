@@ -95,7 +95,7 @@ fn marks(config: &Config) -> Vec<Mark> {
 }
 
 /// The CRLs among the blocks of a file in PEM.
-fn pem_crls(key: &'static str, file: &Path, bytes: Secret) -> Result<Vec<Crl>, SetupError> {
+fn pem_crls(key: &'static str, file: &Path, bytes: &[u8]) -> Result<Vec<Crl>, SetupError> {
     let crls = pem::crls(bytes).map_err(|why| SetupError::file(key, file, why.to_string()))?;
     crls.into_iter()
         .map(|der| parse_crl(key, file, &der))
@@ -141,7 +141,7 @@ fn read_crl_file(file: &Path) -> Result<Vec<Crl>, SetupError> {
     let bytes = read_if_it_fits(CRL_FILE, file)?;
     let crls = match bytes.first() {
         Some(&SEQUENCE) => vec![parse_crl(CRL_FILE, file, &bytes)?],
-        _ => pem_crls(CRL_FILE, file, bytes)?,
+        _ => pem_crls(CRL_FILE, file, &bytes)?,
     };
     if crls.is_empty() {
         return Err(SetupError::file(
@@ -190,7 +190,7 @@ impl ClientAuthorities {
             |what: &dyn std::fmt::Display| SetupError::file(CA_FILE, file, what.to_string());
         let bytes = read_if_it_fits(CA_FILE, file)?;
         let cas = pem::certificates(&bytes).map_err(|why| fault(&why))?;
-        let appended_crls = pem_crls(CA_FILE, file, bytes)?;
+        let appended_crls = pem_crls(CA_FILE, file, &bytes)?;
         let mut crls = Vec::new();
         let mut crl_files = Vec::new();
         if let Some(file) = config.ssl_server_crl_file.as_deref() {

@@ -361,10 +361,8 @@ mod tests {
         for text in [
             format!("{NEW}\n{OLD}"),
             format!("# since May\r\n\r\n  {NEW} \r\n\t{OLD}\r\n"),
-            format!("{NEW}\r{OLD}\r"),
         ] {
-            let bytes = homing_wire::text::utf8(text.as_bytes()).unwrap();
-            assert_eq!(parse_secrets(&bytes), expected, "{text:?}");
+            assert_eq!(parse_secrets(text.as_bytes()), expected, "{text:?}");
         }
         for (text, error) in [
             (format!("#{OLD}\n"), SecretsError::Empty),

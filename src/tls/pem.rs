@@ -6,7 +6,7 @@
 use base64::prelude::{BASE64_STANDARD, Engine};
 use homing_wire::text;
 use homing_wire::wiping::Secret;
-use memchr::memchr;
+use memchr::memchr2;
 use memchr::memmem::find;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -23,9 +23,9 @@ const OBJECT_ID: u8 = 0x06;
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
 const SEQUENCE: u8 = 0x30;
-/// What shows a CRL that is not parsed: its label, the same in UTF-16, and its first fields in DER.
-const CRL_LABEL: &[u8] = b"X509 CRL";
-const CRL_LABEL_UTF16: &[u8] = b"X\x005\x000\x009\0 \0C\0R\0L";
+/// What shows a block in UTF-16, of either byte order.
+const BEGIN_UTF16: &[u8] = b"-\0B\0E\0G\0I\0N\0 ";
+/// The first fields of a CRL in DER, which show one that is not parsed.
 const CRL_FIELDS: &[u8] = &[INTEGER, 1, 1, SEQUENCE];
 
 /// Why a file gives no certificate or no key. The messages call the file FILE.
@@ -40,9 +40,9 @@ pub enum FormatError {
     /// A block has no END line, or invalid base64.
     #[error("a PEM block is truncated or damaged: copy the file again")]
     Damaged,
-    /// The file's encoding is broken.
-    #[error(transparent)]
-    Encoding(#[from] text::BrokenUtf16),
+    /// The file, or a part that `cat` has joined to it, is in UTF-16.
+    #[error("it has a PEM block in UTF-16: save all its parts in ASCII or UTF-8")]
+    Utf16,
     /// `cat` has appended a CRL that cannot be parsed with the rest of the file.
     #[error(
         "an appended CRL is truncated or in another encoding: save all parts as PEM in ASCII, and join them again"
@@ -87,7 +87,7 @@ enum CrlItem<'a> {
 /// There is none, or a block is damaged.
 pub fn certificates(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, FormatError> {
     let (mut found, mut error) = (Vec::new(), FormatError::NoCertificate);
-    for item in items(file, &text_of(file)?)? {
+    for item in items(file)? {
         match item {
             Item::Certificate(der) => found.push(CertificateDer::from(der.to_vec())),
             Item::Crl(_) | Item::Key(_) | Item::Unusable(FormatError::Passphrase) => {}
@@ -106,7 +106,7 @@ pub fn certificates(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, FormatE
 /// There is none without a passphrase, or a block is damaged.
 pub fn private_keys(file: &[u8]) -> Result<Vec<Zeroizing<PrivateKeyDer<'static>>>, FormatError> {
     let (mut found, mut error) = (Vec::new(), FormatError::NoKey);
-    for item in items(file, &text_of(file)?)? {
+    for item in items(file)? {
         match item {
             Item::Key(der) => {
                 let key = PrivateKeyDer::try_from(&der[..]);
@@ -126,17 +126,9 @@ pub fn private_keys(file: &[u8]) -> Result<Vec<Zeroizing<PrivateKeyDer<'static>>
 ///
 /// # Errors
 /// A block is damaged, or a CRL would be left out, so that its revocations would not apply.
-pub fn crls(file: Secret) -> Result<Vec<Vec<u8>>, FormatError> {
-    let has = |bytes: &[u8]| find(&file, bytes).is_some();
-    let traces = [CRL_LABEL, CRL_FIELDS].map(|trace| has(trace).then_some(trace));
-    let is_mixed = has(CRL_LABEL_UTF16) && traces != [None, None];
-    let text = text::utf8_secret(file)?;
-    // Decoding a file as UTF-16 hides a part that is not.
-    if is_mixed || traces.iter().flatten().any(|it| find(&text, it).is_none()) {
-        return Err(FormatError::UnreadableCrl);
-    }
+pub fn crls(file: &[u8]) -> Result<Vec<Vec<u8>>, FormatError> {
     let mut found = Vec::new();
-    for item in pem_items(&text)? {
+    for item in pem_items(text_of(file)?)? {
         let Item::Crl(crl) = item else { continue };
         found.push(match crl {
             CrlItem::Base64(body) => {
@@ -175,12 +167,16 @@ pub fn block(label: &str, der: &[u8]) -> String {
     text + &end
 }
 
-fn text_of(file: &[u8]) -> Result<Secret, FormatError> {
-    Ok(text::utf8_secret(Secret::new(file.to_vec()))?)
+/// A block in UTF-16 would pass for text between the blocks, and be left out.
+fn text_of(file: &[u8]) -> Result<&[u8], FormatError> {
+    match find(file, BEGIN_UTF16) {
+        Some(_) => Err(FormatError::Utf16),
+        None => Ok(text::without_mark(file)),
+    }
 }
 
-/// `text` is the [`text_of`] the file.
-fn items<'a>(file: &[u8], text: &'a [u8]) -> Result<Vec<Item<'a>>, FormatError> {
+fn items(file: &[u8]) -> Result<Vec<Item<'_>>, FormatError> {
+    let text = text_of(file)?;
     match find(text, BEGIN) {
         Some(_) => pem_items(text),
         None => Ok(der_items(file)),
@@ -204,16 +200,19 @@ fn pem_items(mut text: &[u8]) -> Result<Vec<Item<'_>>, FormatError> {
         }
         let begin = find(text, BEGIN);
         let skipped = &text[..begin.unwrap_or(text.len())];
-        if find(skipped, CRL_FIELDS).is_some() || find(skipped, CRL_LABEL_UTF16).is_some() {
+        if find(skipped, CRL_FIELDS).is_some() {
             items.push(Item::Crl(CrlItem::Unreadable));
         }
         let Some(at) = begin else {
             return Ok(items);
         };
-        let mut line = text[..at].iter().rev().take_while(|&&byte| byte != b'\n');
+        let mut line = text[..at]
+            .iter()
+            .rev()
+            .take_while(|byte| !b"\r\n".contains(byte));
         text = &text[at + BEGIN.len()..];
         if line.any(u8::is_ascii_graphic) {
-            text = &text[memchr(b'\n', text).unwrap_or(text.len())..];
+            text = &text[memchr2(b'\r', b'\n', text).unwrap_or(text.len())..];
             continue;
         }
         let (label, rest) = until_dashes(text)?;
@@ -233,7 +232,7 @@ fn pem_items(mut text: &[u8]) -> Result<Vec<Item<'_>>, FormatError> {
                 true => Item::Unusable(FormatError::Passphrase),
                 false => Item::Key(decode(body)?),
             },
-            CRL_LABEL => Item::Crl(CrlItem::Base64(body)),
+            b"X509 CRL" => Item::Crl(CrlItem::Base64(body)),
             b"PKCS7" => Item::Unusable(FormatError::Pkcs7("pem")),
             _ if label.ends_with(b"CERTIFICATE REQUEST") => Item::Unusable(FormatError::Request),
             _ => continue,
@@ -308,13 +307,17 @@ mod tests {
         let ascii = block("X509 CRL", &der).into_bytes();
         let mut utf16 = vec![0xff, 0xfe];
         utf16.extend(ascii.iter().flat_map(|&byte| [byte, 0]));
-        let joined = |parts: &[&[u8]]| crls(Secret::new(parts.concat()));
+        let joined = |parts: &[&[u8]]| crls(&parts.concat());
         assert_eq!(joined(&[&ascii, &der, &ascii]), Ok(vec![der.clone(); 3]));
-        assert_eq!(joined(&[&utf16, &utf16]), Ok(vec![der.clone(); 2]));
+        let returns =
+            format!("\u{feff}# a\n{0}# b\n{0}", block("X509 CRL", &der)).replace('\n', "\r");
+        assert_eq!(joined(&[returns.as_bytes()]), Ok(vec![der.clone(); 2]));
         assert_eq!(joined(&[&ascii, b"# X509 CRL\n\0"]), Ok(vec![der.clone()]));
         let error = Err(FormatError::UnreadableCrl);
         assert_eq!(joined(&[&ascii, &der[..100]]), error);
         assert_eq!(joined(&[&ascii, b"# newer\n", &der]), error);
+        let error = Err(FormatError::Utf16);
+        assert_eq!(joined(&[&utf16]), error);
         assert_eq!(joined(&[&ascii, &utf16]), error);
         assert_eq!(joined(&[&utf16, &ascii, &ascii]), error);
         assert_eq!(joined(&[&utf16, &der]), error);

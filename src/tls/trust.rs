@@ -29,21 +29,22 @@ pub enum TrustFileError {
     /// The file has more than this many bytes.
     #[error("longer than {0} bytes")]
     TooLong(usize),
-    /// The file's encoding is broken.
+    /// A file of secrets would be misread.
     #[error(transparent)]
-    Encoding(#[from] text::BrokenUtf16),
+    Encoding(#[from] text::EncodingFault),
     /// The file holds no certificate that can be read.
     #[error(transparent)]
     Format(#[from] FormatError),
 }
 
-/// Reads a file of secrets, whatever editor has saved it. [`homing_wire::secret_file`] finds them in the text, which
-/// wipes itself.
+/// Reads a file of secrets as [plain text](text::plain). [`homing_wire::secret_file`] finds them in the text, which wipes
+/// itself.
 ///
 /// # Errors
 /// The file cannot be read, is too long, or is no text.
 pub fn read_secret(file: &Path) -> Result<Secret, TrustFileError> {
-    Ok(text::utf8_secret(read_bytes(file, MAX_SECRET_FILE)?)?)
+    let bytes = read_bytes(file, MAX_SECRET_FILE)?;
+    Ok(Secret::new(text::plain(&bytes)?.to_vec()))
 }
 
 /// Reads a file of at most `limit` bytes as it is. What was read is wiped.

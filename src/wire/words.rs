@@ -2,6 +2,8 @@
 
 use std::fmt::{self, Display};
 
+use jiff::Timestamp;
+
 /// A count and what is counted: `1 host`, `2 hosts`. `one` is a word that gets an s.
 pub fn counted(count: impl Display, one: &str) -> String {
     let count = count.to_string();
@@ -73,34 +75,20 @@ pub struct Utc(
     pub u64,
 );
 
-impl Display for Utc {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const DAY: u64 = 86_400;
-        let (year, month, day) = date(self.0 / DAY);
-        let (hour, minute, second) = (self.0 % DAY / 3600, self.0 / 60 % 60, self.0 % 60);
-        write!(
-            f,
-            "{year}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02} +00:00"
-        )
+impl Utc {
+    /// The time in a format of `strftime`. A time beyond the year 9999 shows as the last one in it.
+    pub fn format(self, format: &str) -> impl Display + '_ {
+        let time = i64::try_from(self.0)
+            .ok()
+            .and_then(|seconds| Timestamp::from_second(seconds).ok());
+        time.unwrap_or(Timestamp::MAX).strftime(format)
     }
 }
 
-/// The date `days` after 1 January 1970. Years are counted from March here, so that the leap day is the last.
-fn date(days: u64) -> (u64, u64, u64) {
-    const FOUR_CENTURIES: u64 = 146_097;
-    // 1 March of the year 0.
-    let days = days + 719_468;
-    let (era, day) = (days / FOUR_CENTURIES, days % FOUR_CENTURIES);
-    let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let day = day - (153 * month + 2) / 5 + 1;
-    let (next, month) = if month < 10 {
-        (0, month + 3)
-    } else {
-        (1, month - 9)
-    };
-    (era * 400 + year + next, month, day)
+impl Display for Utc {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.format("%Y-%m-%d %H:%M:%S +00:00").fmt(f)
+    }
 }
 
 #[cfg(test)]
@@ -128,6 +116,6 @@ mod tests {
         ] {
             assert_eq!(Utc(seconds).to_string(), text);
         }
-        assert!(Utc(u64::MAX).to_string().ends_with("+00:00"));
+        assert!(Utc(u64::MAX).to_string().starts_with("9999-12-"));
     }
 }

@@ -2,8 +2,10 @@
 //! functions from a line to reply bytes.
 
 use ahash::RandomState;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use homing_wire::line::escape_into;
 
-use crate::encoding::{decode, number};
+use crate::reply::number;
 use crate::rng::Rng;
 
 use super::StubConfig;
@@ -131,7 +133,8 @@ impl Answers {
     /// OK or FAIL for a PLAIN response: authorization name, NUL, user, NUL, password.
     fn verdict(&mut self, id: &[u8], response: &[u8], out: &mut Vec<u8>) -> bool {
         let mut plain = std::mem::take(&mut self.plain);
-        let decoded = decode(response, &mut plain);
+        plain.clear();
+        let decoded = BASE64_STANDARD.decode_vec(response, &mut plain).is_ok();
         let parts = memchr::memchr(0, &plain).and_then(|first| {
             let rest = &plain[first + 1..];
             memchr::memchr(0, rest).map(|second| (&rest[..second], &rest[second + 1..]))
@@ -156,13 +159,13 @@ impl Answers {
         out.extend_from_slice(if failed { b"FAIL\t" } else { b"OK\t" });
         out.extend_from_slice(id);
         out.extend_from_slice(b"\tuser=");
-        escape(user, out);
+        escape_into(user, out);
         if !failed {
             out.extend_from_slice(b"\tproxy");
             out.extend_from_slice(&self.fields);
             self.tag(user, out);
             out.extend_from_slice(b"\tpass=");
-            escape(password, out);
+            escape_into(password, out);
         }
         out.push(b'\n');
     }
@@ -215,28 +218,9 @@ fn split(text: &[u8]) -> Option<(&[u8], &[u8])> {
     Some((&text[..tab], &text[tab + 1..]))
 }
 
-fn escape(field: &[u8], out: &mut Vec<u8>) {
-    // Everything to be escaped is at or below CR, and hardly any field has such a byte.
-    if field.iter().all(|byte| *byte > b'\r') {
-        out.extend_from_slice(field);
-        return;
-    }
-    for byte in field {
-        match byte {
-            0 => out.extend_from_slice(b"\x010"),
-            1 => out.extend_from_slice(b"\x011"),
-            b'\t' => out.extend_from_slice(b"\x01t"),
-            b'\r' => out.extend_from_slice(b"\x01r"),
-            b'\n' => out.extend_from_slice(b"\x01n"),
-            _ => out.push(*byte),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::encoding::encode;
 
     fn stub(config: &StubConfig) -> (Answers, Dialogue) {
         (Answers::new(config), Dialogue::default())
@@ -248,7 +232,7 @@ mod tests {
 
     fn auth_line(user: &str) -> Vec<u8> {
         let mut line = b"AUTH\t7\tPLAIN\tservice=imap\tresp=".to_vec();
-        encode(format!("\0{user}\0p\tw").as_bytes(), &mut line);
+        line.extend(BASE64_STANDARD.encode(format!("\0{user}\0p\tw")).bytes());
         line
     }
 

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::fmt;
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader, Read};
+use std::io::{BufRead, Seek};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -12,22 +12,18 @@ use super::refused::RefusedMap;
 use super::{RefusalCause, UserMapError, known_tags};
 use homing_mail::name::Rules;
 use homing_mail::user_map::{KnownTags, MapParser, MapTable};
-use homing_os::memory::{self, MemoryCaps};
+use homing_os::memory::MemoryCaps;
 use homing_os::random;
 use homing_os::threads::{self, Cpus};
 use homing_settings::Config;
 use homing_settings::user_map::UserMapSource;
 use homing_user_table::homes::{MapResult, UserMap};
 use homing_wire::home::MapLine;
-use homing_wire::text;
+use homing_wire::text::TextReader;
 use homing_wire::words::counted;
 
-/// Bytes of one read.
-const PIECE: usize = 64 * 1024;
 /// Bytes that are parsed between two checks of the memory. A default domain can make short lines 60 times as long.
 const UNCHECKED: usize = 4096;
-/// UTF-16 is converted as a whole. This is enough for 20 million users.
-const MAX_UTF16: u64 = 2 << 30;
 /// How often a file is read that changes meanwhile. The commands of a migration may each append a line.
 const MAX_READS: usize = 10;
 /// Two changes within one tick of the kernel's clock leave the same time. A tick has 10 ms at most.
@@ -123,47 +119,23 @@ pub(super) fn rules(config: &Config, path: &Path) -> Result<Rules, UserMapError>
     homing_settings::files::names(config).map_err(|cause| UserMapError::new(path.display(), cause))
 }
 
-fn parse(file: &File, parser: MapParser) -> Result<MapTable, RefusalCause> {
-    let size = file.metadata()?.len();
-    let mut input = BufReader::with_capacity(PIECE, file);
-    if !text::is_utf16(input.fill_buf()?) {
-        return parse_utf8(input, size, parser);
-    }
-    if size > MAX_UTF16 {
-        return Err(RefusalCause::LargeUtf16);
-    }
-    // Two bytes become up to three.
-    memory::check_room(size + size / 2 * 3)?;
-    let mut bytes = Vec::new();
-    input.read_to_end(&mut bytes)?;
-    let text = text::utf8(&bytes)?;
-    parse_utf8(
-        BufReader::with_capacity(PIECE, &*text),
-        text.len() as u64,
-        parser,
-    )
-}
-
-/// Stops before the table outgrows a cap on memory. The error then estimates the need of all `size` bytes.
-fn parse_utf8(
-    mut input: impl BufRead,
-    size: u64,
-    mut parser: MapParser,
-) -> Result<MapTable, RefusalCause> {
+/// Stops before the table outgrows a cap on memory. The error then estimates the need of the whole file.
+fn parse(mut file: &File, mut parser: MapParser) -> Result<MapTable, RefusalCause> {
     let room = MemoryCaps::own().room();
-    let mut parsed = 0;
+    let mut input = TextReader::new(file)?;
     while let piece @ [_, ..] = input.fill_buf()? {
-        let length = piece.len().min(UNCHECKED);
-        parser.push(&piece[..length])?;
-        input.consume(length);
-        parsed += length as u64;
+        let (piece, rest) = piece.split_at(piece.len().min(UNCHECKED));
+        parser.push(piece)?;
         let taken = parser.memory() as u64;
         if let Some(room) = room
             && !room.fits(taken)
         {
-            let needed = taken.saturating_mul(size) / parsed;
+            let parsed = file.stream_position()?.saturating_sub(rest.len() as u64);
+            let needed = taken.saturating_mul(file.metadata()?.len()) / parsed.max(1);
             return Err(room.shortage(needed).into());
         }
+        let length = piece.len();
+        input.consume(length);
     }
     Ok(parser.finish()?)
 }

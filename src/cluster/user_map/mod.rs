@@ -40,7 +40,6 @@ use homing_settings::Config;
 use homing_settings::files::SetupError;
 use homing_settings::user_map::UserMapSource;
 use homing_user_table::UserTable;
-use homing_wire::text::BrokenUtf16;
 
 /// Why a map is not put in force.
 #[derive(Debug, thiserror::Error)]
@@ -59,12 +58,8 @@ enum RefusalCause {
     NoFile,
     #[error("it changes while it is read: write a new file, and rename it")]
     Changing,
-    #[error("it is too large for UTF-16: save it as UTF-8")]
-    LargeUtf16,
     #[error("it {0}")]
     Memory(#[from] MemoryShortage),
-    #[error(transparent)]
-    Utf16(#[from] BrokenUtf16),
     #[error(transparent)]
     Content(#[from] MapFault),
     #[error(transparent)]

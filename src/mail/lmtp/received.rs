@@ -1,14 +1,11 @@
 //! The Received header, in the form that Dovecot's proxy gives it.
 
+use std::fmt::Display;
 use std::net::IpAddr;
 
-use crate::routed::Context;
+use homing_wire::words::Utc;
 
-const DAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
-/// The months from March on, so that a leap day ends the year.
-const MONTHS: [&str; 12] = [
-    "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec", "Jan", "Feb",
-];
+use crate::routed::Context;
 
 /// `recipient`: the only one. Several are not named, since none may learn of the others.
 pub(super) fn header(
@@ -45,27 +42,13 @@ pub(super) fn header(
 }
 
 /// Formats a date as in RFC 5322, in UTC.
-fn date(seconds: u64) -> String {
-    let (days, time) = (seconds / 86_400, seconds % 86_400);
-    // Since 1 March of the year 0, in cycles of 400 years.
-    let (cycle, day) = ((days + 719_468) / 146_097, (days + 719_468) % 146_097);
-    let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    format!(
-        "{}, {:02} {} {} {:02}:{:02}:{:02} +0000",
-        DAYS[(days % 7) as usize],
-        day - (153 * month + 2) / 5 + 1,
-        MONTHS[month as usize],
-        400 * cycle + year + u64::from(month >= 10),
-        time / 3600,
-        time / 60 % 60,
-        time % 60
-    )
+fn date(seconds: u64) -> impl Display {
+    Utc(seconds).format("%a, %d %b %Y %H:%M:%S +0000")
 }
 
 #[test]
 fn dates_are_those_of_the_calendar() {
+    let date = |seconds| date(seconds).to_string();
     assert_eq!(date(0), "Thu, 01 Jan 1970 00:00:00 +0000");
     assert_eq!(date(1_709_251_199), "Thu, 29 Feb 2024 23:59:59 +0000");
     assert_eq!(date(4_107_542_400), "Mon, 01 Mar 2100 00:00:00 +0000");

@@ -1,7 +1,6 @@
 //! Reads a map file in pieces of any size, so that the file is never in memory.
 //!
-//! Parsing takes four bytes for each line, in addition to the table. A UTF-16 file is the exception to reading in
-//! pieces: it is converted as a whole, which takes twice its size.
+//! Parsing takes four bytes for each line, in addition to the table.
 
 use std::collections::BTreeMap;
 use std::mem::take;
@@ -17,7 +16,7 @@ const MAX_LINE: usize = 16 * 1024;
 /// Most tags: as many as a ring has room for.
 const MAX_TAGS: usize = 4096;
 
-/// Makes a [`MapTable`] of UTF-8 text. Lines end with LF, CRLF or CR.
+/// Makes a [`MapTable`] of UTF-8 text. Lines end with LF, and a CR before it counts as a blank.
 pub struct MapParser {
     table: MapTable,
     known: KnownTags,
@@ -28,7 +27,6 @@ pub struct MapParser {
     /// The number of the line that is being read, and what has come of it.
     number: u32,
     line: Vec<u8>,
-    follows_return: bool,
     /// Exports that were joined repeat it.
     header: String,
 }
@@ -44,7 +42,6 @@ impl MapParser {
             entry_lines: Vec::new(),
             number: 1,
             line: Vec::new(),
-            follows_return: false,
             header: String::new(),
         }
     }
@@ -54,20 +51,16 @@ impl MapParser {
     /// # Errors
     /// A line is wrong.
     pub fn push(&mut self, mut piece: &[u8]) -> Result<(), MapFault> {
-        while let [first, rest @ ..] = piece {
-            if take(&mut self.follows_return) && *first == b'\n' {
-                piece = rest;
-                continue;
-            }
-            let end = memchr::memchr2(b'\n', b'\r', piece).unwrap_or(piece.len());
+        while !piece.is_empty() {
+            let end = memchr::memchr(b'\n', piece).unwrap_or(piece.len());
             if self.line.len() + end > MAX_LINE {
                 return Err(MapFault::Line(self.number, LineFault::TooLong));
             }
             self.line.extend_from_slice(&piece[..end]);
-            let [line_end, rest @ ..] = &piece[end..] else {
+            let [_, rest @ ..] = &piece[end..] else {
                 break;
             };
-            (self.follows_return, piece) = (*line_end == b'\r', rest);
+            piece = rest;
             self.end_line()?;
         }
         Ok(())

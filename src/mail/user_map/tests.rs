@@ -105,7 +105,7 @@ fn all_forms_of_an_export_are_the_same_map() {
         ["\t", "\t\t", "   ", ",", ", ", ";", " | ", ": ", "\u{a0}"]
             .map(|it| PLAIN.replace(' ', it)),
     );
-    forms.extend(["\r\n", "\r", "\r\r\n"].map(|it| PLAIN.replace('\n', it)));
+    forms.extend(["\r\n", "\r\r\n"].map(|it| PLAIN.replace('\n', it)));
     let headers = [
         "USER TAG",
         "E-Mail\tHome server",

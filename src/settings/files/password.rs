@@ -24,7 +24,6 @@ pub fn read_password(key: &'static str, file: &Path) -> Result<Secret, SetupErro
         [] => Err(fault(
             "it has no password: it is empty, or all its lines are comments",
         )),
-        password if password.contains(&0) => Err(fault("there is a NUL in the password")),
         password if password.len() > MAX_PASSWORD => Err(fault(&format!(
             "the password is longer than {MAX_PASSWORD} bytes"
         ))),
@@ -57,6 +56,7 @@ mod tests {
             (&b"# Managed by Puppet\n# Do not edit\n"[..], "comments"),
             (b"", "empty"),
             (b"pass\0word", "NUL"),
+            (b"# Managed by Puppet\rsecret\r", "CR alone"),
             (&[b'x'; 5000], "longer"),
         ] {
             let error = of(text).unwrap_err().to_string();

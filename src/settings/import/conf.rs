@@ -443,7 +443,10 @@ impl Reader {
         }
         let text = match text_file::read_lossy(path, MAX_BYTES - self.bytes) {
             Ok(text) => text,
-            Err(_) if !must => return Ok(false),
+            // Dovecot may read a file whose encoding is rejected here.
+            Err(fault) if !must && !matches!(fault, text_file::TextFault::Encoding(_)) => {
+                return Ok(false);
+            }
             Err(fault) => return Err(unreadable(fault.to_string())),
         };
         self.bytes += text.len() as u64;

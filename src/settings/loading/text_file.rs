@@ -4,26 +4,34 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use homing_os::memory::{self, MemoryShortage};
-use homing_wire::text;
+use homing_wire::text::{EncodingFault, TextReader};
 
 /// Why there is no text.
 #[derive(Debug, thiserror::Error)]
 pub enum TextFault {
     /// What the system said.
     #[error("cannot be read: {0}")]
-    Unreadable(#[from] io::Error),
+    Unreadable(#[source] io::Error),
     /// More bytes than allowed.
     #[error("is longer than {0} bytes")]
     TooLong(u64),
     /// Not UTF-8, and not UTF-16; which byte, from 1.
     #[error("is not UTF-8 (byte {0})")]
     NoText(usize),
-    /// The file begins as UTF-16, but is not valid UTF-16.
-    #[error("{0}")]
-    Broken(#[from] text::BrokenUtf16),
+    /// The encoding or the line ends would be misread.
+    #[error("cannot be read: {0}")]
+    Encoding(#[source] EncodingFault),
     /// The text does not fit below the cap on memory.
     #[error(transparent)]
     Memory(#[from] MemoryShortage),
+}
+
+impl From<io::Error> for TextFault {
+    fn from(error: io::Error) -> TextFault {
+        error
+            .downcast()
+            .map_or_else(TextFault::Unreadable, TextFault::Encoding)
+    }
 }
 
 /// What a file is called when something is wrong with it.
@@ -47,38 +55,31 @@ pub fn read(path: &Path, max: u64) -> Result<String, TextFault> {
 /// Reads files that may have other characters in places that nobody looks at, as comments.
 ///
 /// # Errors
-/// The file cannot be read or is too long.
+/// The file cannot be read, is too long, or has an [`EncodingFault`].
 pub fn read_lossy(path: &Path, max: u64) -> Result<String, TextFault> {
     Ok(String::from_utf8_lossy(&bytes(path, max)?).into_owned())
 }
 
 fn bytes(path: &Path, max: u64) -> Result<Vec<u8>, TextFault> {
-    let mut bytes = Vec::new();
     if path == Path::new("-") {
-        io::stdin().lock().take(max + 1).read_to_end(&mut bytes)?;
-    } else {
-        let file = std::fs::File::open(path)?;
-        let size = file.metadata()?.len();
-        if size > max {
-            return Err(TextFault::TooLong(max));
-        }
-        memory::check_room(size)?;
-        bytes.reserve_exact(size as usize);
-        file.take(max + 1).read_to_end(&mut bytes)?;
+        return decoded(io::stdin().lock(), 0, max);
     }
+    let file = std::fs::File::open(path)?;
+    decoded(&file, file.metadata()?.len(), max)
+}
+
+/// `size`: that of the file, if it has one.
+fn decoded(input: impl Read, size: u64, max: u64) -> Result<Vec<u8>, TextFault> {
+    if size > max {
+        return Err(TextFault::TooLong(max));
+    }
+    memory::check_room(size)?;
+    let mut bytes = Vec::with_capacity(size as usize);
+    TextReader::new(input)?
+        .take(max + 1)
+        .read_to_end(&mut bytes)?;
     if bytes.len() as u64 > max {
         return Err(TextFault::TooLong(max));
     }
-    // A conversion makes a copy, and two bytes of UTF-16 become up to three.
-    let growth = if text::is_utf16(&bytes) {
-        bytes.len() / 2
-    } else {
-        0
-    };
-    memory::check_room((bytes.len() + growth) as u64)?;
-    match text::utf8(&bytes)? {
-        // Nothing was cut off or converted.
-        std::borrow::Cow::Borrowed(text) if text.len() == bytes.len() => Ok(bytes),
-        text => Ok(text.into_owned()),
-    }
+    Ok(bytes)
 }

@@ -1,4 +1,4 @@
-//! Files that people write: every reader takes them as editors save them.
+//! Files that people write: every reader takes them as editors save them, or names the cause.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, chown};
@@ -90,7 +90,26 @@ fn all_readers_take_files_as_editors_save_them() {
             "logins per second",
         ),
     ] {
-        for bytes in saved(content) {
+        let is_pem = content == authority;
+        let [plain, marked, little, big] = saved(content);
+        // Without its mark, and with half a character at the end.
+        let mut rejected = vec![
+            (little[2..].to_vec(), "UTF-16"),
+            (big[..big.len() - 1].to_vec(), "UTF-16"),
+        ];
+        let mut accepted = vec![plain, marked];
+        if is_pem || file == &tokens {
+            rejected.extend([(little, "UTF-16"), (big, "UTF-16")]);
+        } else {
+            accepted.extend([little, big]);
+        }
+        let returns = format!("\n{content}").replace('\n', "\r").into_bytes();
+        if is_pem {
+            accepted.push(returns);
+        } else {
+            rejected.push((returns, "line 1 ends with CR alone"));
+        }
+        for bytes in accepted {
             fs::write(file, &bytes).expect("a file");
             let (ended, said) = run(program, words);
             assert!(
@@ -98,15 +117,14 @@ fn all_readers_take_files_as_editors_save_them() {
                 "{file}: {said}"
             );
         }
-        // Half a character at the end.
-        let [.., mut broken] = saved(content);
-        broken.pop();
-        fs::write(file, &broken).expect("a file");
-        let (ended, said) = run(program, words);
-        assert!(
-            ended != Some(status) && said.contains("UTF-16"),
-            "{file}: {said}"
-        );
+        for (bytes, cause) in rejected {
+            fs::write(file, &bytes).expect("a file");
+            let (ended, said) = run(program, words);
+            assert!(
+                ended != Some(status) && said.contains(cause),
+                "{file}: {said}"
+            );
+        }
         fs::write(file, content).expect("a file");
     }
 }

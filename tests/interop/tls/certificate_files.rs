@@ -54,7 +54,7 @@ const FORMS: [(&str, &str); 16] = [
             "pasted",
             r"cat $n.crt middle.crt $n.key | sed 's/^/ \xc2\xa0/; s/$/\r/'",
         ),
-        ("utf16", "cat $n.crt middle.crt $n.key | iconv -t UTF-16"),
+        ("marked", r"printf '\xef\xbb\xbf'; cat $n.crt middle.crt $n.key"),
         (
             "text",
             "openssl x509 -in $n.crt -text -trustout -addtrust serverAuth; cat middle.crt $n.key",
@@ -147,6 +147,7 @@ fn check_names_the_fault_of_a_file_and_its_remedy() {
         openssl pkcs8 -topk8 -in a.key -passout pass:sesame -outform der -out pkcs8der
         openssl pkcs12 -export -in a.crt -inkey a.key -passout pass:sesame -out pfx
         openssl crl2pkcs7 -nocrl -certfile chain -outform der -out p7b
+        (cat a.crt; iconv -t UTF-16 middle.crt) > wide
         openssl genrsa -out weak 1024";
     make_files(dir.path(), script);
     let passphrase = "the key has a passphrase: remove it with `openssl pkey";
@@ -177,6 +178,7 @@ fn check_names_the_fault_of_a_file_and_its_remedy() {
             78,
             "csr: it is a certificate request (CSR)",
         ),
+        ("wide", "a.key", 78, "wide: it has a PEM block in UTF-16"),
         ("cut", "a.key", 78, "cut: a PEM block is truncated"),
         ("empty", "a.key", 78, "empty: it has no certificate"),
         (

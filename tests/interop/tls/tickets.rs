@@ -64,9 +64,8 @@ fn reload(stage: &Stage, text: &str, result: &str) {
 fn a_session_resumes_at_another_proxy_while_the_secret_is_replaced() {
     let start = |text: &[u8]| Stage::with_offers(&[OFFER], |site| with_secret(site, text));
     // As Notepad saves it.
-    let utf16 = format!("\u{feff}{OLD}\r\n");
-    let utf16: Vec<u8> = utf16.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let (first, second) = (start(OLD.as_bytes()), start(&utf16));
+    let marked = format!("\u{feff}{OLD}\r\n");
+    let (first, second) = (start(OLD.as_bytes()), start(marked.as_bytes()));
     let old = Tickets::get(first.imap);
     assert_eq!(old.resumed_at(second.imap), 2);
     let name = "homing_mail_tls_handshakes_total{protocol=\"imap\"";

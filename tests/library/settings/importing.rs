@@ -502,6 +502,11 @@ fn files_as_editors_save_them() {
         let servers = value(&imported, "director_mail_servers");
         assert_eq!(servers, "[\"10.2.0.1\"]");
     }
+    // An optional file that cannot be decoded may have a restriction.
+    std::fs::write(&file, format!("{ONE}\n!include_try local.conf\n")).unwrap();
+    std::fs::write(dir.path().join("local.conf"), "# TLS\rssl = required\r").unwrap();
+    let error = import_dovecot(&file).err().unwrap().to_string();
+    assert!(error.contains("line 1 ends with CR alone"), "{error}");
 }
 
 #[test]

@@ -221,6 +221,9 @@ fn check_and_start_name_a_wrong_line() {
     for (text, fault) in [
         ("ann old\nben\n", "line 2: expected two"),
         ("ann olt\n", "line 1: no backend has"),
+        ("* old\n# ann\rann new\r", "line 2 ends with CR alone"),
+        ("*\0 \0o\0l\0d\0\n\0", "line 1 has a NUL byte, as in UTF-16"),
+        ("* old\nj\u{fffd}rg new\n", "is not a mailbox"),
     ] {
         use_file(&mut site, "users", text);
         let (code, said) = check(&site, &["--can-start"]);

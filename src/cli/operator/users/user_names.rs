@@ -2,7 +2,7 @@
 //! (docs/protocol/admin.md, names of users).
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, Read};
 use std::path::Path;
 
 use crate::operator::connection::client::Client;
@@ -14,14 +14,12 @@ use homing_api::requests::RingSessions;
 use homing_settings::text_file;
 use homing_wire::admin::{Command, MailSessionRow};
 use homing_wire::identity::BackendId;
-use homing_wire::text;
+use homing_wire::text::{self, TextReader};
 
 /// Most memory for names, in bytes: enough for 25 million users, more than one proxy is made for.
 const MAX_BYTES: usize = 2 << 30;
 /// What a name costs beside its own bytes: a vector, and what the allocator adds.
 const NAME_COST: usize = 48;
-/// Longest file in UTF-16, in bytes.
-const MAX_UTF16: u64 = 1 << 28;
 
 /// The names of a file (`-` is standard input), or those that auth lists.
 pub(crate) fn read(file: Option<&Path>, source: &Source<'_>) -> Result<Vec<Vec<u8>>, Failure> {
@@ -30,7 +28,7 @@ pub(crate) fn read(file: Option<&Path>, source: &Source<'_>) -> Result<Vec<Vec<u
             let read = if path == Path::new("-") {
                 of_lines(io::stdin().lock(), MAX_BYTES)
             } else {
-                File::open(path).and_then(|file| of_lines(BufReader::new(file), MAX_BYTES))
+                File::open(path).and_then(|file| of_lines(file, MAX_BYTES))
             };
             let name = text_file::name(path).display();
             let list = read.map_err(|error| Failure::temporary(format!("{name}: {error}")))?;
@@ -77,20 +75,22 @@ pub(crate) fn of_sessions(
     Ok(rows.into_iter().map(|it| it.user.into_bytes()).collect())
 }
 
-/// One name on each line, whatever editor has saved it; empty lines are none. All together take `max` bytes at most.
-fn of_lines(mut reader: impl BufRead, max: usize) -> io::Result<List> {
-    let mut start = Vec::new();
-    reader.by_ref().take(4).read_to_end(&mut start)?;
-    if !text::is_utf16(&start) {
-        return of_plain_lines(text::without_mark(&start).chain(reader), max);
+/// One name on each line; empty lines are none. All together take `max` bytes at most.
+fn of_lines(input: impl Read, max: usize) -> io::Result<List> {
+    let mut reader = TextReader::new(input)?;
+    let mut names = Names::within(max);
+    let mut list = List::default();
+    let mut number = 0;
+    while let Some(line) = next_line(&mut reader)? {
+        number += 1;
+        let name = line.trim_ascii();
+        if !name.is_empty() {
+            list.look_at(number, name);
+            names.add(name)?;
+        }
     }
-    // It has to be converted as a whole.
-    reader.take(MAX_UTF16 + 1).read_to_end(&mut start)?;
-    if start.len() as u64 > MAX_UTF16 {
-        let what = format!("more than {MAX_UTF16} bytes of UTF-16: save it as UTF-8");
-        return Err(io::Error::other(what));
-    }
-    of_plain_lines(&*text::utf8(&start).map_err(io::Error::other)?, max)
+    list.names = names.all;
+    Ok(list)
 }
 
 /// The names of a file, and what is odd about its lines.
@@ -134,55 +134,6 @@ impl List {
         });
         not_utf8.into_iter().chain(cell).collect()
     }
-}
-
-/// Reads CR, and CR with LF, as LF: a line may end in either, or in both.
-struct Lines<R> {
-    reader: R,
-    /// The last byte was a CR.
-    after_return: bool,
-}
-
-impl<R: Read> Read for Lines<R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        loop {
-            let count = self.reader.read(buffer)?;
-            let mut kept = 0;
-            for at in 0..count {
-                let byte = buffer[at];
-                let is_second = self.after_return && byte == b'\n';
-                self.after_return = byte == b'\r';
-                if !is_second {
-                    buffer[kept] = if byte == b'\r' { b'\n' } else { byte };
-                    kept += 1;
-                }
-            }
-            // Nothing would be the end.
-            if kept > 0 || count == 0 {
-                return Ok(kept);
-            }
-        }
-    }
-}
-
-fn of_plain_lines(reader: impl Read, max: usize) -> io::Result<List> {
-    let mut reader = BufReader::new(Lines {
-        reader,
-        after_return: false,
-    });
-    let mut names = Names::within(max);
-    let mut list = List::default();
-    let mut number = 0;
-    while let Some(line) = next_line(&mut reader)? {
-        number += 1;
-        let name = line.trim_ascii();
-        if !name.is_empty() {
-            list.look_at(number, name);
-            names.add(name)?;
-        }
-    }
-    list.names = names.all;
-    Ok(list)
 }
 
 /// Names, and how many bytes more of them may take.
@@ -237,10 +188,8 @@ mod tests {
             .flat_map(u16::to_le_bytes)
             .collect();
         assert_eq!(of_lines(&utf16[..]).expect("names"), [b"a", b"b"]);
-        assert_eq!(
-            of_lines(&b"alice\rb\rc"[..]).expect("names"),
-            [&b"alice"[..], b"b", b"c"]
-        );
+        let error = of_lines(&b"alice\rb\rc"[..]).unwrap_err().to_string();
+        assert!(error.starts_with("line 1 ends with CR alone"), "{error}");
         assert_eq!(of_lines(&b""[..]).expect("none"), [b""; 0]);
         let long = vec![b'a'; 8192];
         assert!(of_lines(&long[..]).is_err());
@@ -254,7 +203,6 @@ mod tests {
                 "line 3 is not UTF-8",
             ),
             (b"abc\r\nJos\xe9\n", "line 2 is not UTF-8"),
-            (b"a\rJos\xe9\r", "line 2 is not UTF-8"),
             (b"\xef\xbb\xbf\n\"alice\"\n", "line 2 is one of a table"),
             (b"alice\n\"bob\",\"1\"\n", "line 2 is one of a table"),
             (b"alice;1\nbob;2\n", "line 1 is one of a table"),
@@ -281,7 +229,7 @@ mod tests {
 
     #[test]
     fn names_without_an_end_are_refused() {
-        let endless = BufReader::new(io::repeat(b'a').take(20).chain(Endless));
+        let endless = io::repeat(b'a').take(20).chain(Endless);
         let error = super::of_lines(endless, 1 << 20).unwrap_err().to_string();
         assert!(error.ends_with("over 1048576 bytes of memory"), "{error}");
         // Three fit exactly.

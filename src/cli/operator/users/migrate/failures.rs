@@ -48,23 +48,24 @@ impl FailureLog {
 
     fn read(path: PathBuf) -> FailureLog {
         let mut text = Vec::new();
+        // Lines that are appended to UTF-16 would make it unreadable, so the file must be plain.
         let result = open(&path, OpenOptions::new().read(true))
-            .and_then(|mut file| file.read_to_end(&mut text));
-        let lines = text::utf8(&text).unwrap_or_default();
-        let lines = lines.split(|byte| *byte == b'\n');
+            .and_then(|mut file| file.read_to_end(&mut text))
+            .and_then(|_| text::plain(&text).map_err(io::Error::other));
+        let lines = result
+            .as_deref()
+            .unwrap_or_default()
+            .split(|byte| *byte == b'\n');
         let lines = lines.map(|line| line.strip_suffix(b"\r").unwrap_or(line));
         let mut log = FailureLog {
             path: Some(path),
             earlier: lines.map(Vec::from).zip(0..).collect(),
             lacks_line_end: text.last().is_some_and(|byte| *byte != b'\n'),
         };
-        match result {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => log.abandon(&error),
-            // An appended line would make the file unreadable.
-            _ if text::is_utf16(&text) => {
-                log.abandon(&"it is UTF-16, so new failures are not added")
-            }
-            _ => {}
+        if let Err(error) = result
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            log.abandon(&error);
         }
         log
     }
