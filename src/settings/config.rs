@@ -528,7 +528,7 @@ declare_settings! {
     sandbox: bool = "yes", Restart;
 
     /// What is logged: error, warning, info, debug or trace, another level of syslog or Dovecot, or a filter such as
-    /// info,homing::wire=debug. An unknown level counts as info.
+    /// info,homing::wire=debug. An unknown level counts as info, and an unknown module is ignored.
     log_level: String = "info", Live;
 
     /// The log format: text, JSON, or fields for systemd's journal; auto is the journal under systemd and

@@ -155,7 +155,6 @@ impl Shared {
         reload_name_rules(self.lookups.user_table(), &proxy_files.names);
         self.mail.reloaded(config, proxy_files);
         map.into_iter().for_each(PreparedMap::install);
-        // A `log_level` that names `homing::cli` means this line too.
-        tracing::info!(target: "homing_daemon::start::direct", "reload: done, {} differences", changes.len());
+        tracing::info!("reload: done, {} differences", changes.len());
     }
 }

@@ -37,7 +37,7 @@ impl Level {
 
 /// A filter, or `info` for one that is not understood; the settings are checked before.
 fn parse(filter: &str) -> Targets {
-    let (filter, _) = log_level::filter(filter);
+    let filter = log_level::filter(filter).directives;
     let info = || Targets::new().with_default(LevelFilter::INFO);
     let targets = filter.parse().unwrap_or_else(|_| info());
     targets

@@ -260,12 +260,19 @@ impl Check<'_, '_> {
     }
 
     fn log_level(&mut self, s: &Config) {
-        let (filter, unknown) = log_level::filter(&s.log_level);
-        for word in unknown {
+        let filter = log_level::filter(&s.log_level);
+        for name in filter.unknown_modules {
+            let what = format!(
+                "Unknown module '{name}': it is ignored. The modules are {}",
+                log_level::MODULES.join(", ")
+            );
+            self.warning(key::log_level, what);
+        }
+        for word in filter.unknown_levels {
             let what = format!("Unknown level '{word}': it counts as info");
             self.warning(key::log_level, what);
         }
-        if filter.parse::<Targets>().is_err() {
+        if filter.directives.parse::<Targets>().is_err() {
             let accepted =
                 "error, warning, info, debug, trace, or a filter like info,homing::wire=debug";
             self.error(

@@ -196,7 +196,7 @@ fn slow_clients_and_unfinished_handshakes_end_no_session_under_a_cap_of_128_mib(
     let logged_in = backend((network.address(11), 10143).into());
     let site = lone(lone_site(&network))
         .set("imap_backend_port", "10143")
-        .set("log_level", "\"warn,homing::shell=info\"")
+        .set("log_level", "\"warn,homing::daemon=info,homing::cluster=info,homing::admin=info,homing::dovecot=info\"")
         .append(&format!(
             "[[listener]]\ntype = \"imap\"\naddress = \"{imaps}\"\nssl = true\n"
         ));
