@@ -78,17 +78,6 @@ impl DaemonHandles {
     pub(crate) fn features(&self) -> Features {
         Features {
             is_homing: true,
-            knows_logins: true,
-            confirms: true,
-            reads_requests: true,
-            runs_operations: true,
-            reads_dumps: true,
-            gives_verdict: true,
-            gives_notes: true,
-            reads_invocations: true,
-            reads_login_uids: true,
-            paces: true,
-            flushes_ranges: true,
             reads_long_ranges: true,
             health_floor: Some(self.user_table.config().load().health_floor),
             is_mail_only: serves_only_mail(&self.user_table.config().load()),

@@ -389,16 +389,12 @@ impl Step {
     }
 }
 
-/// The step as programs read it. `{:#}` has the words that people read elsewhere.
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ip = self.backend();
         let change = |from: Option<&u32>, to: &u32| {
             let from = from.map_or_else(String::new, |from| format!("{from} to "));
-            match f.alternate() {
-                true => format!("weight {from}{to}"),
-                false => format!("{from}{to} vhosts"),
-            }
+            format!("weight {from}{to}")
         };
         match self {
             Step::Add { tag, weight, .. } if tag.is_empty() => {
@@ -528,9 +524,9 @@ mod tests {
             steps.iter().map(ToString::to_string).collect::<Vec<_>>()
         };
         let kept = [
-            "update 10.0.0.1 from 50 to 100 vhosts",
+            "update 10.0.0.1 from weight 50 to 100",
             "up 10.0.0.1",
-            "add ::2 with 0 vhosts and tag a \"b",
+            "add ::2 with weight 0 and tag a \"b",
             "down ::2",
             "remove 10.0.0.9",
         ];

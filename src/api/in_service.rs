@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use homing_wire::admin::{Host, PairRole};
-use homing_wire::identity::BackendId;
 
 /// Whether a backend gets new users.
 pub fn takes_users(backend: &Host) -> bool {
@@ -14,14 +13,6 @@ pub fn takes_users(backend: &Host) -> bool {
 pub fn tags_in_service(backends: &[Host]) -> BTreeSet<Vec<u8>> {
     let serving = backends.iter().filter(|backend| takes_users(backend));
     serving.map(|backend| backend.tag.clone()).collect()
-}
-
-/// The backends that have users, although no backend of their tag takes any.
-pub fn with_stranded_users(backends: &[Host]) -> BTreeSet<BackendId> {
-    let in_service = tags_in_service(backends);
-    let is_stranded = |backend: &&Host| backend.users > 0 && !in_service.contains(&backend.tag);
-    let stranded = backends.iter().filter(is_stranded);
-    stranded.map(|backend| backend.id).collect()
 }
 
 /// The tags that a change has left without such a backend.

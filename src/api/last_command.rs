@@ -1,4 +1,4 @@
-//! Who changed a backend last: `homing health` names that operator.
+//! Who changed a backend last: `homing backend health` names that operator.
 
 use std::collections::BTreeMap;
 

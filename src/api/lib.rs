@@ -9,8 +9,7 @@
 //! | [`features`] | what a daemon can do |
 //! | [`requests`] | the table of typed requests, each with its reply and its route |
 //! | [`outcome`] | what their handlers return: a reply, or work for the ring |
-//! | [`released`] | the admin lines that some of these requests had before |
-//! | [`json_command`] | any released command, and its response, as JSON |
+//! | [`request_line`] | a request as an admin line, and in the log |
 //! | [`context`] | from a command to what the ring is asked |
 //! | [`response`] | what a proxy answers, as a value and as lines |
 //! | [`ring_report`] | what all proxies say to one question |
@@ -53,7 +52,6 @@ pub mod home_records;
 pub mod homes;
 pub mod http;
 pub mod in_service;
-pub mod json_command;
 pub mod last_command;
 pub mod move_rates;
 pub mod names;
@@ -61,7 +59,7 @@ pub mod operator;
 pub mod outcome;
 pub mod plan;
 pub mod process;
-pub mod released;
+pub mod request_line;
 pub mod requests;
 pub mod response;
 pub mod ring_report;

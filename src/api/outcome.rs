@@ -83,7 +83,6 @@ fn done_reply(request: &Request, records: &Records, now: Wall) -> Value {
 
 fn record_error(error: &RequestError) -> ApiError {
     match error {
-        // In the released line of a ban, `Refused` means that the network is trusted.
         RequestError::Record(cause) if *cause != RecordError::TooManyBans => {
             ApiError::Refused(format!("suspension: {cause}"))
         }

@@ -26,7 +26,7 @@ use crate::operator::homes::{ChangeHome, InitTierHomes, PruneHomes};
 use crate::operator::places::LocateUser;
 use crate::operator::plan::PlanChange;
 use crate::operator::restore::{DumpBackends, RestoreBackends};
-use crate::operator::ring::{ChangeProxy, ChangedProxy};
+use crate::operator::ring::{ChangeProxy, ChangedProxy, ListRing};
 use crate::operator::suspensions::{ResumeUser, SuspendRequest, SuspendUser, SuspensionChanged};
 use crate::operator::table::operations;
 use crate::operator::user_summary::{ShowUser, UserSummary};
@@ -291,6 +291,7 @@ operations! {
     ChangeHome -> () {}
     InitTierHomes -> () {}
     PruneHomes -> () {}
+    ListRing -> () {}
     ChangeProxy -> ChangedProxy {
         RingAdd: Put "/api/v1/ring/{address}", |args| ChangeProxy::read(args, true),
             "Adds a proxy to the ring, by its address or as name:HOST.",

@@ -7,9 +7,8 @@ use homing_core::backends::BackendError;
 use homing_core::ring::{Answer, CommandError, RequestError};
 use homing_wire::admin::histograms::HistogramRow;
 use homing_wire::admin::{
-    BanRow, Command, DrainRow, END_OF_LIST, Fact, FailureRow, HealthRow, Host, LoginsRow,
-    LookupRow, MailSessionRow, Misplaced, Peer, RemovedHost, Reply, TrustRow, Unexpected, UserRow,
-    read_ok, write_ok,
+    Command, DrainRow, END_OF_LIST, Fact, FailureRow, HealthRow, Host, LookupRow, MailSessionRow,
+    Misplaced, Peer, RemovedHost, Reply, TrustRow, Unexpected, UserRow, read_ok, write_ok,
 };
 
 /// Most rows of a list: more users than fit into the memory of a proxy.
@@ -119,8 +118,6 @@ responses! {
     Health(HealthRow): Command::HealthList,
     MailSessions(MailSessionRow): Command::MailSessions { .. },
     Trust(TrustRow): Command::MailTrust,
-    Bans(BanRow): Command::BanList,
-    Logins(LoginsRow): Command::Logins,
     Failures(FailureRow): Command::Failures(_),
     Histograms(HistogramRow): Command::Histograms(_),
 }

@@ -11,9 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::answer_encoding::decode;
 use crate::homes::{HomesReport, ProxyHomes};
 use crate::outcome::RingQuery;
-use crate::released;
 use crate::verdict::{TierEvidence, UnknownProxy};
-use homing_core::wording::Wording;
 use homing_core::{Mono, Wall};
 use homing_wire::admin::{FailureRow, MailSessionRow};
 use homing_wire::identity::BackendId;
@@ -135,12 +133,9 @@ pub fn proxy_name(proxy: MemberId) -> String {
     }
 }
 
-/// A proxy of a [`RingReport`], where one without a ring has port 0. The current wording is that of [`proxy_name`].
-pub fn worded_proxy(name: &str, wording: Wording) -> &str {
-    match wording {
-        Wording::Current if name.ends_with(":0") => ALONE,
-        _ => name,
-    }
+/// A proxy of a [`RingReport`], where one without a ring has port 0, as [`proxy_name`] calls it.
+pub fn shown_proxy(name: &str) -> &str {
+    if name.ends_with(":0") { ALONE } else { name }
 }
 
 /// The first rows that fit into `room` as JSON, and whether those are all.
@@ -304,7 +299,7 @@ impl Answers {
     fn read<T: DeserializeOwned>(self) -> (Vec<(MemberId, T)>, Vec<Unanswered>) {
         let (mut answers, mut unanswered) = (Vec::new(), Vec::new());
         for (proxy, progress) in self.proxies {
-            match progress.read(released::read_answer) {
+            match progress.read(|json| serde_json::from_slice(json)) {
                 Ok(answer) => answers.push((proxy, answer)),
                 Err(reason) => unanswered.push(Unanswered {
                     proxy: proxy.to_string(),

@@ -1,4 +1,4 @@
-//! `homing example`: the files that a package has beside the program, for those who have the program alone.
+//! `homing config example`: the files that a package has beside the program, for those who have the program alone.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! `homing import-dovecot`.
+//! `homing config import`.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

@@ -137,8 +137,11 @@ mod tests {
                 "homing ring -c F status --wide",
                 "homing ring status -c F --wide",
             ),
-            ("homing health -c F hold x", "homing health hold -c F x"),
-            ("homing health -c F", "homing health -c F"),
+            (
+                "homing backend health -c F hold x",
+                "homing backend health hold -c F x",
+            ),
+            ("homing backend health -c F", "homing backend health -c F"),
             ("homing --version", "homing --version"),
             ("homing -x status", "homing -x status"),
             ("homing -c F statu x", "homing statu -c F x"),

@@ -7,7 +7,7 @@
 //! | `config` | `homing config` |
 //! | `state` | `homing state` |
 //! | `operator` | the commands for operators |
-//! | `import`, `example`, `demo` | `homing import-dovecot`, `example` and `demo` |
+//! | `import`, `example`, `demo` | `homing config import`, `config example` and `demo` |
 //! | `guide`, `leading` | completions and manual pages; options before the command |
 //! | `invocation` | the command line, as events show it |
 //! | `print`, `shell` | what commands print, and paths in printed commands |
@@ -60,7 +60,7 @@ const MORE_COMMANDS: [&str; 11] = [
 /// What the first page of help has below the commands.
 fn more_help() -> String {
     format!(
-        "More commands: {}.\nThe names of earlier releases keep working: see docs/operate/upgrades.md.",
+        "More commands: {}.\nThe verbs of `doveadm director` work too: see docs/appendix/director.md.",
         MORE_COMMANDS.join(", ")
     )
 }
@@ -104,12 +104,6 @@ enum Command {
     /// Run as the service `director` of Dovecot's master, which hands over its listeners.
     #[command(hide = true)]
     DovecotService(RunArgs),
-    /// Convert the configuration of a Dovecot director or proxy for Homing.
-    #[command(hide = true)]
-    ImportDovecot(import::ImportArgs),
-    /// Print the reference of all settings, as Markdown.
-    #[command(hide = true)]
-    Settings,
     /// Show the state file that a proxy has saved for its next start.
     #[command(hide = true)]
     State(state::StateArgs),
@@ -128,9 +122,6 @@ enum Command {
         /// Directory; created if missing.
         dir: PathBuf,
     },
-    /// Print an example file: configuration, Dovecot include, systemd unit, alerts, Grafana dashboard.
-    #[command(hide = true)]
-    Example(example::ExampleArgs),
     /// Remove sockets and FIFO that a killed Homing left behind.
     #[command(hide = true)]
     Clean(ConfigArgs),
@@ -213,11 +204,6 @@ pub fn main() -> ExitCode {
         Command::Run(args) => run::run(&args.into()),
         Command::DovecotService(args) => run::dovecot_service(&args.into()),
         Command::Check(args) => check::check(&args),
-        Command::ImportDovecot(args) => import::import(&args),
-        Command::Settings => {
-            print!("{}", settings::reference());
-            ExitCode::SUCCESS
-        }
         Command::Version => {
             print!("{}", Cli::command().render_version());
             ExitCode::SUCCESS
@@ -230,7 +216,6 @@ pub fn main() -> ExitCode {
         Command::Operator(command) => operator::run(&command),
         Command::Completions { shell } => guide::completions(shell),
         Command::Man { dir } => guide::man(&dir),
-        Command::Example(args) => example::example(&args),
         Command::Clean(args) => clean(&args.config),
         Command::Keeper => homing_daemon::keeper::run(),
         Command::SuperviseDemo => demo::supervise(),

@@ -51,7 +51,6 @@
 //! | [`locators`] | where backends are now |
 //! | [`log_limit`] | how many lines of one cause the log gets |
 //! | [`state`] | backends and users in bytes, for a start after a power cut |
-//! | [`wording`] | released names or today's in a sentence |
 
 #![forbid(unsafe_code)]
 
@@ -101,7 +100,6 @@ pub mod suspension;
 pub mod times;
 pub mod user_hash;
 pub mod users;
-pub mod wording;
 
 pub use homing_wire::time::{Mono, Wall};
 pub use homing_wire::{identity, ip_text, words};

@@ -4,9 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::Mono;
-use crate::availability::released::phrases::{REFUSES, UNAUTHENTICATED};
 use crate::members::Rejection;
-use crate::wording::Wording;
 use homing_wire::dns_name::DnsName;
 use homing_wire::ring::MemberId;
 
@@ -40,14 +38,16 @@ impl Split {
     }
 
     /// One sentence for each kind of rejection, with its remedy.
-    pub fn rejection_texts(&self, wording: Wording) -> impl Iterator<Item = String> {
-        let refuses = wording.pick(
-            REFUSES,
-            "refused this proxy: check its certificate, `homing proxy add`, and that no other process has its name",
-        );
+    pub fn rejection_texts(&self) -> impl Iterator<Item = String> {
         let kinds = [
-            (Rejection::RefusesUs, refuses),
-            (Rejection::Unauthenticated, UNAUTHENTICATED),
+            (
+                Rejection::RefusesUs,
+                "refused this proxy: check its certificate, `homing proxy add`, and that no other process has its name",
+            ),
+            (
+                Rejection::Unauthenticated,
+                "cannot be authenticated: check the ring's secret or certificates on both sides",
+            ),
         ];
         kinds.into_iter().filter_map(|(kind, words)| {
             let of_kind = self.rejections.iter().filter(|(_, found)| **found == kind);
@@ -92,7 +92,7 @@ impl Split {
         if !self.unreached.is_empty() {
             line += &format!(", not {}", names(self.unreached.iter()));
         }
-        self.rejection_texts(Wording::Released)
+        self.rejection_texts()
             .fold(line, |line, text| format!("{line}; {text}"))
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! | module | what |
 //! |---|---|
-//! | `config` | the declaration of every setting; [`reference()`] prints all |
+//! | `config` | the declaration of every setting; [`manual_page`] prints all |
 //! | `schema` | what a declaration can say, and what it expands to: [`table`] |
 //! | `grammar` | text to single values, and back: [`kinds`], [`address`], [`log_level`] |
 //! | `loading` | [`load`]: a TOML file to [`Config`], or everything that is wrong with it; [`text_file`] |
@@ -61,7 +61,7 @@ pub use loading::unknown::suggestion;
 pub use loading::variables::{expand_variables, expands_variables};
 pub use proxy::greeting::Greeting;
 pub use proxy::tls_policy::{CertificateDemand, MinProtocol, SslOptions, TlsList, UsernameField};
-pub use schema::reference::{manual_page, reference};
+pub use schema::reference::manual_page;
 pub use shared::{ConfigCache, SharedConfig};
 pub use tier::named_backends::MailService;
 pub use tier::server_address::{FollowError, ServerAddress, ServerRole};

@@ -442,7 +442,7 @@ pub struct OperatorConnection {
     pub is_greeted: bool,
     /// The client waits for the result of the [`WaitingCommand`] with this ticket.
     pub awaits: Option<u64>,
-    /// The client wants that result as JSON.
+    /// Always false, and not read. The format has no names, so the field keeps its place.
     pub replies_in_json: bool,
     /// What the client has sent, from the first command on that is neither answered nor awaited.
     pub unread: Vec<u8>,

@@ -9,7 +9,6 @@ use homing_api::verdict::{
 use homing_core::availability::{Facts, Ring};
 use homing_core::failures::Reason;
 use homing_core::outcomes::{Attempt, OutcomeLog, Rejections};
-use homing_core::wording::Wording;
 use homing_core::{DelayReason, Mono};
 use homing_kit::situations::model::{ELSEWHERE, HOME, Model, Moment, ONSET, Stage, backend, proxy};
 use homing_kit::situations::{Blamed, SITUATIONS, Situation, fails_if, situation};
@@ -628,7 +627,7 @@ fn each_objection_is_one_finding_and_notes_change_no_answer() {
         map_refusal: Some("a typo".to_owned()),
         ..Facts::default()
     };
-    let objections = facts.objections(Wording::Current);
+    let objections = facts.objections();
     let evidence = ProxyEvidence {
         warnings: objections
             .iter()

@@ -9,7 +9,6 @@ use crossbeam::channel::{Receiver, bounded};
 use tokio::sync::oneshot;
 
 use super::transfer::{RestingAdmin, TransferRequest, TransferredOperator};
-use super::typed_requests::ReplyForm;
 use super::user_tags::AwaitsTag;
 use super::{AdminIo, SessionWatch, Setup};
 use crate::lazy_thread::LazyThread;
@@ -18,7 +17,6 @@ use homing_api::operator::progress::Progress;
 use homing_api::requests::ApiRequest;
 use homing_api::user_tag::UserTag;
 use homing_api::{Response, SessionCount, Uncounted, UserList, Whose};
-use homing_core::availability::released::Availability;
 use homing_core::ring::Ticket;
 use homing_os::driver::{Event, quiesce, take_turns};
 use homing_os::mailbox::Mailbox;
@@ -49,8 +47,6 @@ pub enum Message {
     Sessions(Ticket, Whose, Result<SessionCount, Uncounted>),
     /// How long lookups and logins took.
     Counted(Ticket, Vec<HistogramRow>),
-    /// Whether everybody can log in.
-    Availability(Ticket, Availability),
     /// What `user_map` says of a user, and what has waited for that.
     Tag(Ticket, Box<(UserTag, AwaitsTag)>),
     /// What was asked for cannot be had.
@@ -67,7 +63,7 @@ pub enum Message {
 
 /// What HTTP sends: values, never lines.
 pub enum LocalRequest {
-    /// A released command.
+    /// A command of the admin protocol.
     Command(Command),
     /// A typed request.
     Typed(ApiRequest),
@@ -197,7 +193,7 @@ impl AdminIo {
         self.calls.insert(id, call);
         match request {
             LocalRequest::Command(command) => self.begin(id, command, &logged),
-            LocalRequest::Typed(request) => self.begin_typed(id, request, &logged, ReplyForm::Json),
+            LocalRequest::Typed(request) => self.begin_typed(id, request, &logged),
         }
     }
 
@@ -220,9 +216,6 @@ impl AdminIo {
                 Message::Counted(ticket, rows) => {
                     self.jobs.cores_have_answered();
                     self.complete(ticket, Response::Histograms(rows));
-                }
-                Message::Availability(ticket, availability) => {
-                    self.complete(ticket, Response::Logins(availability.rows()));
                 }
                 Message::Tag(ticket, found) => self.tag_found(ticket, &found.0, found.1),
                 Message::Failed(ticket) => self.failed(ticket),

@@ -1,20 +1,19 @@
-//! The handler of each released command. The admin socket and HTTP both end here.
+//! The handler of each command of the admin protocol. The admin socket and HTTP both end here.
 //!
 //! A handler answers at once, or hands a ticket to the ring thread or to a job. `id` names the caller.
 
-use super::typed_requests::ReplyForm;
 use super::user_tags::{AwaitsTag, name_without_tag};
 use super::{AdminIo, SessionWatch};
 use crate::peer;
 use homing_api::command_line::{ReportInvocation, ReportLoginUid};
 use homing_api::requests::{ApiRequest, Completed};
-use homing_api::{Fault, Response, Whose, json_command, rows};
+use homing_api::{Fault, Response, Whose, rows};
 use homing_cluster::messages::{health, ring};
 use homing_core::UserHash;
 use homing_core::log_limit::AUDIT;
 use homing_core::ring::{Request, Ticket, Whereabouts};
 use homing_os::{clock, known_names, resolver};
-use homing_wire::admin::{ATTACKS, Command, Fact, HOMES, MAIL_ONLY, Reply, Weight};
+use homing_wire::admin::{Command, Fact, Reply, Weight};
 use homing_wire::audit::{AdminClient, AuditEntry, Endpoint, LoggedCommand};
 use homing_wire::identity::BackendId;
 
@@ -81,29 +80,13 @@ impl AdminIo {
                 tag,
                 why: false,
             } => self.look_up(self.setup.context().hash(&user), &tag, Vec::new()),
-            Command::Request(ref json) => match json_command::read(json) {
-                Ok(Some(carried)) => return self.begin_carried(id, carried),
-                Ok(None) => match ApiRequest::of_command(&command) {
-                    Ok(request) => {
-                        // Filters of the log know some requests by their released words.
-                        let logged = LoggedCommand::new(request.oldest_command());
-                        return self.begin_typed(id, request, &logged, ReplyForm::Json);
-                    }
-                    Err(error) => Response::Api(Err(error)),
-                },
+            Command::Request(json) => match ApiRequest::from_json(&json) {
+                Ok(request) => {
+                    let logged = LoggedCommand::new(request.logged_command());
+                    return self.begin_typed(id, request, &logged);
+                }
                 Err(error) => Response::Api(Err(error)),
             },
-            Command::Ban { .. }
-            | Command::BanEnd(_)
-            | Command::BanList
-            | Command::Leave(_)
-            | Command::Join => {
-                let form = ReplyForm::ReleasedLine;
-                match ApiRequest::of_command(&command) {
-                    Ok(request) => return self.begin_typed(id, request, logged, form),
-                    Err(error) => form.response(Err(error)),
-                }
-            }
             Command::MailSessions { user, backend } => {
                 let user = user.as_deref().filter(|name| !name.is_empty());
                 let index = &self.setup.daemon.mail.registry.sessions;
@@ -122,15 +105,6 @@ impl AdminIo {
         self.respond(id, response);
     }
 
-    /// A command that came as JSON differs from its released line only in the form of the reply.
-    fn begin_carried(&mut self, id: u32, command: Command) {
-        if let Some(conn) = self.conns.get_mut(&id) {
-            conn.session.reply_in_json();
-        }
-        let logged = LoggedCommand::new(command.clone());
-        self.begin(id, command, &logged);
-    }
-
     /// Hands a command to the thread that answers it.
     fn delegate(&mut self, id: u32, command: Command, logged: &LoggedCommand) {
         let ticket = self.ticket(id);
@@ -141,7 +115,6 @@ impl AdminIo {
                 let core = core.map(|number| number as usize);
                 return self.jobs.ask_cores(ticket, core);
             }
-            Command::Logins => return self.jobs.ask_login_status(ticket),
             Command::DirectorList { tls: false } => ring::Message::Report(ticket),
             Command::DirectorList { tls: true } => ring::Message::ReportTls(ticket),
             Command::DrainList => ring::Message::Drains(ticket),
@@ -244,26 +217,7 @@ impl AdminIo {
     ) -> Response {
         let failures = self.setup.failures_of(Some(hash));
         let failed = failures.iter().map(|kept| kept.count).sum();
-        let mut facts = rows::facts(hash, known, failed);
-        if hash.0 == 0 {
-            facts.extend(self.proxy_facts());
-        }
+        let facts = rows::facts(hash, known, failed);
         self.look_up(hash, tag, facts)
-    }
-
-    /// The features as released command lines ask for them: by a lookup of hash 0, which no user has.
-    fn proxy_facts(&self) -> Vec<Fact> {
-        let features = self.setup.daemon.features();
-        let mut facts = Vec::new();
-        if features.is_mail_only {
-            facts.push((MAIL_ONLY.to_owned(), "yes".to_owned()));
-        }
-        if features.has_homes {
-            facts.push((HOMES.to_owned(), "yes".to_owned()));
-        }
-        if features.attacks > 0 {
-            facts.push((ATTACKS.to_owned(), features.attacks.to_string()));
-        }
-        facts
     }
 }

@@ -8,7 +8,6 @@ use homing_api::verdict::{
 };
 use homing_core::availability::{Facts, Tag};
 use homing_core::health::Row;
-use homing_core::wording::Wording;
 use homing_os::clock;
 use homing_settings::Config;
 use homing_wire::identity::BackendId;
@@ -28,10 +27,8 @@ pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
     let watched = watched::gather(daemon, view.as_ref(), is_new);
     let mut facts = daemon.login_facts_by(view);
     watched::drop_watched(&mut facts.certificates, &daemon.mail.tls);
-    daemon
-        .verdict
-        .store_objections(facts.objections(Wording::Current));
-    let objections = facts.objections(Wording::Released).into_iter();
+    let objections = facts.objections();
+    daemon.verdict.store_objections(objections.clone());
     let config = daemon.user_table.config().current();
     let outcomes = &daemon.user_table.outcomes;
     let mut rejections = outcomes.rejections.lock().lasting(clock::mono());
@@ -74,7 +71,7 @@ pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
         backends,
         closed_tags: closed_tags(&facts.tags),
         warnings: of_listeners
-            .chain(objections.filter_map(ProxyWarning::of))
+            .chain(objections.into_iter().filter_map(ProxyWarning::of))
             .chain(programs.into_iter().map(ProxyWarning::of_program))
             .chain(ProxyWarning::of_unusable_checks(&rows))
             .chain(ProxyWarning::of_missing_ipv6(&without_ipv6))

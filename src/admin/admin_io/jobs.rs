@@ -11,7 +11,6 @@ use crate::DaemonHandles;
 use homing_api::answer_encoding::AnswerEncoding;
 use homing_api::{UserList, Whose, rows};
 use homing_cluster::messages::ring;
-use homing_core::availability::released;
 use homing_core::ring::Ticket;
 use homing_os::clock;
 use homing_os::mailbox::Mailbox;
@@ -158,14 +157,6 @@ impl Jobs {
             });
             self.asks += usize::from(begun);
         }
-    }
-
-    /// [`Message::Availability`] follows, or [`Message::Failed`]. Takes two seconds at most, once for each connection.
-    pub(super) fn ask_login_status(&self, ticket: Ticket) {
-        let daemon = Arc::clone(&self.daemon);
-        self.begin("admin-logins", Message::Failed(ticket), move || {
-            Message::Availability(ticket, released::judge(&daemon.login_facts()))
-        });
     }
 
     /// Sends what `make` returns as the answer to a query. If too many are being made, the query gets none.

@@ -6,7 +6,7 @@
 //! | `client` | one connection: bytes in and out |
 //! | `jobs` | what takes long: lists of users, names that must be looked up |
 //! | `setup` | what the thread can reach |
-//! | `commands` | the handler of each released command |
+//! | `commands` | the handler of each command of the admin protocol |
 //! | `handlers` | the handler of each typed request |
 //! | `typed_requests` | carries out what such a handler returns, and makes the response |
 //! | `operations` | typed requests of several steps, from the admin socket |
@@ -116,7 +116,7 @@ pub struct AdminIo {
     /// Who waits for the verdict. `None`: the ring is not being asked for it.
     verdict_callers: Option<Vec<Ticket>>,
     /// What handlers have asked of the ring thread, until it answers.
-    changes: BTreeMap<Ticket, (Request, typed_requests::ReplyForm)>,
+    changes: BTreeMap<Ticket, Request>,
     left: bool,
     looked: Mono,
     now: Mono,
@@ -340,9 +340,9 @@ impl AdminIo {
                     continue;
                 }
                 ring::Reply::Answer(answer) => match self.changes.remove(&ticket) {
-                    Some((request, form)) => {
+                    Some(request) => {
                         let snapshot = self.setup.daemon.user_table.snapshot();
-                        form.response(change_reply(
+                        Response::Api(change_reply(
                             &request,
                             &answer,
                             &snapshot.records,

@@ -6,7 +6,7 @@ use crate::DaemonHandles;
 use homing_api::rows;
 use homing_api::tier::{CertificateRow, LoginTime, ProxyReport, ProxyState};
 use homing_certificates::watch::{CertificateInUse, Impact, Purpose};
-use homing_core::availability::{Facts, released};
+use homing_core::availability::Facts;
 use homing_os::clock;
 use homing_proxy::capacity::LimitUsage;
 use homing_settings::mail::serves_mail;
@@ -73,7 +73,7 @@ fn state(daemon: &DaemonHandles) -> ProxyState {
         rebalance_backends_left: rebalance_backends_left(daemon),
         connections: connections as u64,
         connection_limit: daemon.mail.host_limits.connection_limit() as u64,
-        summary: released::judge(&facts).to_string(),
+        summary: facts.availability().to_string(),
         has_encrypted_ring: config.has_encrypted_ring(),
         certificates: certificates(daemon),
         tls_faults: daemon

@@ -230,7 +230,7 @@ fn an_operation_runs_in_the_daemon_before_the_next_command() {
     assert_eq!(request, Request::Command(TierCommand::Down(ip(1))));
     stage.answer(ticket);
     let lines = Vec::from_iter(BufReader::new(client).lines().take(7).map(Result::unwrap));
-    assert!(Features::read(lines[1].as_bytes()).unwrap().runs_operations);
+    assert!(Features::read(lines[1].as_bytes()).unwrap().is_homing);
     assert_eq!(lines[3], r#"{"Step":{"HOST-DOWN":"10.0.0.1"}}"#);
     assert!(lines[5].contains(r#""state":"done""#), "{lines:?}");
     assert_eq!(lines[6], "NOTFOUND");
@@ -286,22 +286,27 @@ fn a_move_of_user_hash_0_ends_the_connection_after_the_earlier_replies() {
 }
 
 #[test]
-fn a_typed_request_is_answered_in_the_form_of_its_line_and_logged_in_the_released_one() {
+fn the_words_of_a_request_in_the_log_are_no_command() {
     let stage = Stage::new();
+    let mut client = stage.client();
+    writeln!(client, "HOMING-REQUEST\t{{\"Leave\":{{\"gentle\":5}}}}").unwrap();
+    client.shutdown(Shutdown::Write).unwrap();
     let json = r#"{"Err":{"detail":"this Homing has no mail listener","kind":"not_found"}}"#;
-    for (line, reply) in [
-        ("HOMING-LEAVE\t5", "NOTFOUND"),
-        ("HOMING-REQUEST\t{\"Leave\":{\"gentle\":5}}", json),
+    assert_eq!(rest(client), format!("{json}\n"));
+    let Some(ring::Message::Audit(entry)) = stage.asked.take().into_iter().next() else {
+        panic!("the request is not logged");
+    };
+    assert_eq!(entry.command.to_string(), "HOMING-LEAVE 5");
+    for line in [
+        "HOMING-LEAVE\t5",
+        "HOMING-JOIN",
+        "HOMING-BAN\t192.0.2.7\t60",
+        "HOMING-BAN-END\t192.0.2.7",
     ] {
         let mut client = stage.client();
         writeln!(client, "{line}").unwrap();
-        client.shutdown(Shutdown::Write).unwrap();
-        assert_eq!(rest(client), format!("{reply}\n"));
-        let logged = stage.asked.take().into_iter().next();
-        let Some(ring::Message::Audit(entry)) = logged else {
-            panic!("{line} is not logged");
-        };
-        assert_eq!(entry.command.to_string(), "HOMING-LEAVE 5");
+        assert_eq!(rest(client), "", "{line}");
+        assert!(stage.asked.take().is_empty(), "{line}");
     }
 }
 

@@ -130,7 +130,7 @@ impl AdminIo {
             peer: conn.peer,
             is_greeted: session.is_greeted,
             awaits: awaits.map(|ticket| ticket.0),
-            replies_in_json: session.replies_in_json,
+            replies_in_json: false,
             unread: [&session.unread[..], &conn.early, &socket.unread].concat(),
             unsent: [&socket.unsent[..], &session.unsent].concat(),
             counted: conn.watch.stored(),
@@ -174,7 +174,6 @@ impl AdminIo {
         let sock = sock.inspect_err(|error| self.not_accepted(error)).ok()?;
         let session = InterruptedSession {
             is_greeted: state.is_greeted,
-            replies_in_json: state.replies_in_json,
             unread: state.unread,
             unsent: state.unsent,
         };

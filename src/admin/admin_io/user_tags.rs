@@ -23,7 +23,7 @@ use homing_wire::identity::BackendId;
 pub enum AwaitsTag {
     /// The typed request `FindTag`.
     Request,
-    /// A released command, with its words for the log.
+    /// A command, with its words for the log.
     Command(Command, LoggedCommand),
 }
 

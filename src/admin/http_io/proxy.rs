@@ -20,7 +20,7 @@ use homing_api::operator::conversation::{Conversation, graceful_wait};
 use homing_api::plan::{Census, ListTooLarge};
 use homing_api::requests::{AnyOperation, ApiRequest};
 use homing_api::verdict::{ShowVerdict, Verdict};
-use homing_api::{Response, released};
+use homing_api::{Response, request_line};
 use homing_core::Mono;
 use homing_os::{clock, random};
 use homing_wire::admin::{Command, Host, MAX_LINE};
@@ -188,9 +188,9 @@ impl AdminCalls {
         &mut self,
         request: ApiRequest,
     ) -> Result<serde_json::Value, Problem> {
-        let command = request.oldest_command();
+        let command = request.logged_command();
         self.send(LocalRequest::Typed(request.clone()), &command)?;
-        let reply = released::result(self.reply(&command).await?)?;
+        let reply = request_line::result(self.reply(&command).await?)?;
         request.named_reply(reply).map_err(Problem::proxy)
     }
 

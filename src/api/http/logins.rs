@@ -4,11 +4,10 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use homing_core::Wall;
-use homing_core::availability::{CanLogIn, Facts, Objection, released};
+use homing_core::availability::{CanLogIn, Facts, Objection};
 use homing_core::failures::{Recent, SPAN};
 use homing_core::homes::MapAgreement;
 use homing_core::ring::FencingStatus;
-use homing_core::wording::Wording;
 use homing_wire::ring::MemberId;
 
 /// Whether everybody can log in, as this proxy sees it now.
@@ -101,13 +100,13 @@ impl Fencing {
 pub struct Reason {
     /// How bad the reason is: `partly`, `no`, or `yes` for a warning.
     pub everybody: &'static str,
-    /// The reason, in words.
+    /// The reason, in words that a release may change.
     pub text: String,
     /// The command that tells more.
     pub look: &'static str,
-    /// The reason for people, in the terms of the manual. Scripts match `text`, which keeps its words.
+    /// The same as `text`.
     pub message: String,
-    /// The command of `look`, in the spelling of the manual.
+    /// The same as `look`.
     pub next_command: String,
 }
 
@@ -144,15 +143,13 @@ pub struct Failures {
 impl Logins {
     /// The report of what was seen at `at`.
     pub fn of(facts: &Facts, at: Wall) -> Logins {
-        let availability = released::judge(facts);
-        let for_people = released::judge_in(facts, Wording::Current).objections;
-        let reasons = availability.objections.iter().zip(for_people);
-        let reason = |(objection, current): (&Objection, Objection)| Reason {
+        let availability = facts.availability();
+        let reason = |objection: &Objection| Reason {
             everybody: objection.everybody.word(),
             text: objection.text.clone(),
             look: objection.look,
-            message: current.text,
-            next_command: objection.next_command().to_owned(),
+            message: objection.text.clone(),
+            next_command: objection.look.to_owned(),
         };
         let tag = |it: &homing_core::availability::Tag| Tag {
             tag: it.name.clone(),
@@ -177,7 +174,7 @@ impl Logins {
             only_maintenance: availability.everybody == CanLogIn::Partly && faults == planned,
             everybody: availability.everybody.word(),
             summary: availability.to_string(),
-            reasons: reasons.map(reason).collect(),
+            reasons: availability.objections.iter().map(reason).collect(),
             at: at.0,
             tags: facts.tags.iter().map(tag).collect(),
             proxies: facts.ring.proxies,

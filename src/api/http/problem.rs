@@ -107,9 +107,7 @@ impl Problem {
                 Fault::Client,
                 format!("{what}: {text}: remove it first, then add it with the other tag"),
             ),
-            Reply::BeingUpdated | Reply::Trusted => {
-                Problem::new(409, Fault::State, format!("{what}: {text}"))
-            }
+            Reply::BeingUpdated => Problem::new(409, Fault::State, format!("{what}: {text}")),
         }
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::restore::RestoredStep;
 use crate::features::Features;
 use crate::plan::{Census, ListTooLarge};
-use crate::released;
+use crate::request_line;
 use crate::requests::{ApiError, TypedRequest};
 use crate::response::{Response, Row};
 use homing_core::Mono;
@@ -68,14 +68,14 @@ pub trait Conversation: Send {
     /// Sets what the operator must know if the operation fails from here on, even by the end of the daemon.
     fn caveat(&mut self, _text: Option<String>) {}
 
-    /// A typed request, to a proxy that is known to read them. The inner error is the handler's.
+    /// A typed request, to a Homing. The inner error is the handler's.
     fn typed<R: TypedRequest>(
         &mut self,
         request: R,
     ) -> impl Future<Output = Result<Result<R::Reply, ApiError>, Self::Fault>> + Send {
-        let command = request.into().generic_command();
+        let command = request.into().command();
         async move {
-            released::typed(self.ask(&command).await?).map_err(|error| self.unexpected(&error))
+            request_line::typed(self.ask(&command).await?).map_err(|error| self.unexpected(&error))
         }
     }
 

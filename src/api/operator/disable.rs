@@ -20,7 +20,7 @@ pub struct DisableBackends {
     pub backends: Vec<BackendId>,
     /// Makes a remark for each backend that has gone down.
     pub verbose: bool,
-    /// Client and daemon both know the flush of a range. An older client could not read that step.
+    /// The daemon knows the flush of a range. Dovecot's director would flush only the first backend.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub flushes_ranges: bool,
 }

@@ -12,9 +12,7 @@ impl FixedSessions {
     /// Asks all proxies, in one query. The command before is done whatever comes of it, so a failure only leaves the
     /// sessions uncounted.
     pub async fn count<C: Conversation>(proxy: &mut C, backends: &[BackendId]) -> FixedSessions {
-        let can_ask = proxy
-            .features()
-            .is_ok_and(|features| features.reads_requests);
+        let can_ask = proxy.features().is_ok_and(|features| features.is_homing);
         if !can_ask {
             return FixedSessions::default();
         }

@@ -1,7 +1,7 @@
 //! Operations: the typed requests that take several steps, such as a move with its count of sessions.
 //!
 //! The daemon runs them, for the command line and for HTTP. The command line runs the same code only where the daemon
-//! cannot: at Dovecot's director, at an older Homing, and from an upgrade on. Each step is a command or a request of
+//! cannot: at Dovecot's director, and from an upgrade on. Each step is a command or a request of
 //! one step, with its own line in the log.
 //!
 //! | module | what it is about |
@@ -43,6 +43,8 @@ pub mod drain;
 pub mod fixed_sessions;
 pub mod flush;
 pub mod homes;
+#[cfg(test)]
+mod json_tests;
 pub mod places;
 pub mod plan;
 pub mod progress;

@@ -36,7 +36,7 @@ impl SessionsBefore {
         user: &str,
         is_to_end: impl Fn(&MailSessionRow) -> bool,
     ) -> Result<SessionsBefore, C::Fault> {
-        if !proxy.features()?.reads_requests || user.is_empty() {
+        if !proxy.features()?.is_homing || user.is_empty() {
             return Ok(SessionsBefore::default());
         }
         let question = RingSessions {
@@ -44,12 +44,7 @@ impl SessionsBefore {
             ..RingSessions::default()
         };
         // A name may fit into the line of a kick, but not into that of a query.
-        if ApiRequest::from(question.clone())
-            .generic_command()
-            .line()
-            .len()
-            >= MAX_LINE
-        {
+        if ApiRequest::from(question.clone()).command().line().len() >= MAX_LINE {
             return Ok(SessionsBefore::default());
         }
         let Ok(mut report) = proxy.typed(question.clone()).await? else {

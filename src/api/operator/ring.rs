@@ -11,10 +11,32 @@ use super::sessions::Ended;
 use crate::http::{Arguments, Document, Problem};
 use crate::names::WrittenName;
 use crate::requests::NameDirector;
-use homing_wire::admin::Command;
+use homing_wire::admin::{Command, Peer};
 use homing_wire::identity::MemberId;
 use homing_wire::name_text::host_text;
 use homing_wire::named_member::NamedMember;
+
+/// Asks for the rows of `DIRECTOR-LIST`. Only an operation gets them as values, which say who has left the tier.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ListRing {}
+
+/// The proxies, and the connections to them.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RingRows {
+    /// A row for each connection, or one for a proxy without any.
+    #[serde(deserialize_with = "Peer::deserialize_rows")]
+    pub peers: Vec<Peer>,
+}
+
+impl Operation for ListRing {
+    type Reply = RingRows;
+
+    async fn run<C: Conversation>(&self, proxy: &mut C) -> Result<RingRows, C::Fault> {
+        let peers = proxy.rows(&Command::DirectorList { tls: true }).await?;
+        Ok(RingRows { peers })
+    }
+}
 
 /// Adds a proxy to the ring, or removes it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -57,13 +79,13 @@ impl Operation for ChangeProxy {
     type Reply = ChangedProxy;
 
     async fn run<C: Conversation>(&self, proxy: &mut C) -> Result<Self::Reply, C::Fault> {
-        // The released commands have only the id of a name, so the ring is told the name first.
+        // Dovecot's commands have only the id of a name, so the ring is told the name first.
         if let ProxyAddress::Name(WrittenName(name)) = &self.proxy
             && self.is_new
             && let name = name.written()
             && let Err(error) = proxy.typed(NameDirector { name }).await?
         {
-            let what = format!("it knows no named proxies, so upgrade it first: {error}");
+            let what = format!("it does not accept the name: {error}");
             return Err(proxy.unexpected(&what));
         }
         let (ip, address) = match &self.proxy {

@@ -1,6 +1,7 @@
 //! How many sessions a command has ended, at the login processes of the director that was asked
 //! (docs/protocol/admin.md, sessions).
 
+use std::net::SocketAddr;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
@@ -9,9 +10,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::conversation::Conversation;
 use crate::Response;
-use crate::released;
 use homing_wire::admin::{Command, Misplaced, Reply, Whose};
-use homing_wire::identity::BackendId;
+use homing_wire::identity::{BackendId, MemberId};
 
 /// Between two counts, at first; each takes Dovecot a list of all sessions, so it doubles up to the longest.
 pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(100);
@@ -176,13 +176,11 @@ async fn count_ended<C: Conversation>(
 /// Waits until every proxy that can be reached has ended the sessions of the commands before, or for `move_timeout`.
 /// Returns the others. `None`: this proxy cannot be asked.
 pub async fn unconfirmed<C: Conversation>(proxy: &mut C) -> Result<Option<Vec<String>>, C::Fault> {
-    if !proxy.features()?.confirms {
+    if !proxy.features()?.is_homing {
         return Ok(None);
     }
     Ok(match proxy.ask(&Command::Confirmations).await? {
-        Response::Unconfirmed(proxies) => {
-            Some(proxies.into_iter().map(released::shown_proxy).collect())
-        }
+        Response::Unconfirmed(proxies) => Some(proxies.into_iter().map(confirming_proxy).collect()),
         Response::Status(Reply::Ok) => Some(Vec::new()),
         _ => None,
     })
@@ -275,4 +273,12 @@ pub(super) async fn count<C: Conversation>(
         _ => {}
     }
     Ok(None)
+}
+
+/// Shows a proxy of the reply to `HOMING-CONFIRMED`, which has ids for names.
+fn confirming_proxy(field: String) -> String {
+    match field.parse::<SocketAddr>() {
+        Ok(address) => MemberId::new(address.ip(), address.port()).to_string(),
+        Err(_) => field,
+    }
 }

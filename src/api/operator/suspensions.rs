@@ -82,9 +82,8 @@ pub struct LeftOpen {
     /// Some of these names.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub other_names: BTreeSet<String>,
-    /// The proxies of an older release. They close neither a listener with its own backends, nor a login name that the
-    /// auth service replaces. Absent if there are none.
-    // Only on the admin socket is it empty then, so that a client can tell this daemon from an older one.
+    /// Always absent: a suspension closes every login at all proxies.
+    // On the admin socket it is empty, or the command line of 1.4.0 warns that the daemon is older.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub older_proxies: Option<Vec<String>>,
 }
@@ -114,10 +113,7 @@ impl Operation for SuspendUser {
 
     fn document(&self, changed: Self::Reply, _: &Arguments) -> Result<Document, Problem> {
         let mut changed = changed?;
-        changed
-            .open
-            .older_proxies
-            .take_if(|proxies| proxies.is_empty());
+        changed.open.older_proxies = None;
         changed.document()
     }
 }
@@ -288,13 +284,11 @@ impl LeftOpen {
         let sessions = same_hash()
             .map(|same| same.sessions)
             .fold(0, u64::saturating_add);
-        let serving = after.proxies.iter().filter(|proxy| proxy.serves_users);
-        let older = serving.filter(|proxy| !proxy.suspends_accounts);
         LeftOpen {
             mailboxes: homes.flat_map(|(_, home)| home.mailboxes.clone()).collect(),
             sessions_of_other_names: (sessions > 0).then_some(sessions),
             other_names: same_hash().flat_map(|same| same.names.clone()).collect(),
-            older_proxies: Some(older.map(|proxy| proxy.proxy.clone()).collect()),
+            older_proxies: Some(Vec::new()),
         }
     }
 }

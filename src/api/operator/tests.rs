@@ -19,7 +19,6 @@ use super::suspensions::SuspendUser;
 use super::users::{KickUser, Kicked};
 use crate::dump::Dump;
 use crate::features::Features;
-use crate::in_service::with_stranded_users;
 use crate::names::WrittenName;
 use crate::response::{ReadError, Response};
 use homing_core::Mono;
@@ -325,11 +324,9 @@ fn a_suspension_gives_up_early_only_on_a_proxy_that_has_never_answered() {
 }
 
 #[test]
-fn a_suspension_names_older_proxies_and_counts_the_sessions_that_dovecot_lists() {
+fn a_suspension_counts_the_sessions_that_dovecot_lists() {
     const HOMES: &str = concat!(
         r#"{"Ok":{"unanswered":[],"directors":["#,
-        r#"{"director":"old","has_state_path":true,"serves_users":true,"users":[]},"#,
-        r#"{"director":"old witness","has_state_path":true,"serves_users":false,"users":[]},"#,
         r#"{"director":"new","has_state_path":true,"serves_users":true,"suspends_accounts":true,"users":[{"#,
         r#""user":"ann","suspension":"stolen","is_saved":true,"is_undecided":false,"sessions":0,"#,
         r#""same_hash":{"sessions":0,"names":[]}}]}]}}"#,
@@ -343,7 +340,7 @@ fn a_suspension_names_older_proxies_and_counts_the_sessions_that_dovecot_lists()
     };
     let changed = block_on(suspend.run(&mut proxy)).expect("a reply");
     let open = changed.expect("a change").open;
-    assert_eq!(open.older_proxies, Some(vec!["old".to_owned()]));
+    assert_eq!(open.older_proxies, Some(Vec::new()));
     assert_eq!(open.sessions_of_other_names, Some(2));
 }
 
@@ -379,16 +376,16 @@ fn disable_both(request: &str) -> (Vec<Flush>, String) {
 }
 
 #[test]
-fn only_a_client_that_knows_the_flush_of_a_range_is_told_of_one() {
-    let old = r#"{"backends":["10.0.0.1","10.0.0.2"],"verbose":false}"#;
-    let (_, sent) = disable_both(old);
+fn only_a_homing_is_sent_the_flush_of_a_range() {
+    let plain = r#"{"backends":["10.0.0.1","10.0.0.2"],"verbose":false}"#;
+    let (_, sent) = disable_both(plain);
     assert_eq!(sent.matches("HOST-RESET-USERS").count(), 2, "{sent}");
     assert!(!sent.contains("to="), "{sent}");
-    let (flushes, sent) = disable_both(&old.replace('}', r#","flushes_ranges":true}"#));
+    let (flushes, sent) = disable_both(&plain.replace('}', r#","flushes_ranges":true}"#));
     assert_eq!(sent.matches("HOST-RESET-USERS").count(), 1, "{sent}");
     assert!(sent.contains("to=10.0.0.2"), "{sent}");
-    let is_open = |last| with_stranded_users(&flushes[1].after).contains(&[10, 0, 0, last].into());
-    assert_eq!([is_open(1), is_open(2)], [true, false]);
+    let users = Vec::from_iter(flushes[1].after.iter().map(|host| host.users));
+    assert_eq!(users, [3, 0]);
 }
 
 #[test]

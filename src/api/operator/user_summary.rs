@@ -9,10 +9,8 @@ use crate::documents::Why;
 use crate::http::{Arguments, Document, Problem};
 use crate::plan::ListTooLarge;
 use crate::requests::{ApiError, RingWhy};
-use crate::ring_report::{RingFailure, RingReport, UNLISTED_SESSIONS, worded_proxy};
-use crate::rows::failure_text;
+use crate::ring_report::{RingFailure, RingReport, UNLISTED_SESSIONS, shown_proxy};
 use homing_core::Wall;
-use homing_core::wording::Wording;
 use homing_core::words::{counted, rough_duration};
 use homing_mail::routed::RoutedProtocol;
 
@@ -82,7 +80,7 @@ impl UserSummary {
     /// `user`: the name as the operator has typed it.
     pub fn new(user: &str, places: Vec<Why>, report: RingReport, now: Wall) -> UserSummary {
         let state = Some(state(user, &places, &report));
-        let login = |wording| login_sentence(&report, now, wording);
+        let login = login_sentence(&report, now);
         let unknown = unknown_failures_sentence(&report, now);
         let mut attacks = places.iter().filter_map(|place| place.attack.as_ref());
         let attack = attacks.any(|attack| attack.is_slowed).then(|| {
@@ -92,19 +90,12 @@ impl UserSummary {
         let mailbox = mailbox_sentence(user, &report);
         let answer = [
             state.clone(),
-            login(Wording::Released),
+            login.clone(),
             attack.clone(),
             mailbox.clone(),
             unknown.clone(),
         ];
-        let headline = [
-            login(Wording::Current),
-            attack,
-            delivery,
-            state,
-            mailbox,
-            unknown,
-        ];
+        let headline = [login, attack, delivery, state, mailbox, unknown];
         UserSummary {
             answer: Vec::from_iter(answer.into_iter().flatten()).join(" "),
             headline: Vec::from_iter(headline.into_iter().flatten()).join(" "),
@@ -170,7 +161,7 @@ fn mailbox_sentence(user: &str, report: &RingReport) -> Option<String> {
 }
 
 /// The last failed login, or the success that has followed it. `None`: the user's sessions say enough.
-fn login_sentence(report: &RingReport, now: Wall, wording: Wording) -> Option<String> {
+fn login_sentence(report: &RingReport, now: Wall) -> Option<String> {
     let failure = last_failed_login(report)?;
     Some(
         match report.last_login.filter(|&at| at > failure.row.last) {
@@ -178,7 +169,7 @@ fn login_sentence(report: &RingReport, now: Wall, wording: Wording) -> Option<St
                 "The last login succeeded {} ago, after a failed one.",
                 rough_duration(now.0.saturating_sub(at))
             ),
-            None => failure_sentence(failure, now, wording),
+            None => failure_sentence(failure, now),
         },
     )
 }
@@ -209,12 +200,12 @@ fn last_failed_login(report: &RingReport) -> Option<&RingFailure> {
         .then_some(last)
 }
 
-fn failure_sentence(failure: &RingFailure, now: Wall, wording: Wording) -> String {
+fn failure_sentence(failure: &RingFailure, now: Wall) -> String {
     let ago = rough_duration(now.0.saturating_sub(failure.row.last));
     format!(
         "A login failed {ago} ago at proxy {}: {}.",
-        worded_proxy(&failure.proxy, wording),
-        failure_text(&failure.row, wording)
+        shown_proxy(&failure.proxy),
+        failure.row.text
     )
 }
 

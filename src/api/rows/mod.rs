@@ -7,7 +7,7 @@ use std::sync::Arc;
 use hdrhistogram::Histogram;
 
 use super::last_command::{LastCommand, LastCommands};
-use homing_core::failures::{Kept, Reason};
+use homing_core::failures::Kept;
 use homing_core::ip_text::ip_order;
 use homing_core::lookup::Socket;
 use homing_core::ring::{DrainState, Draining, Report, RingView, Whereabouts};
@@ -15,12 +15,11 @@ use homing_core::snapshot::{BackendView, Snapshot};
 use homing_core::stats::{Counted, LoginTimes};
 use homing_core::times::Took;
 use homing_core::users::Entry;
-use homing_core::wording::Wording;
 use homing_core::{BackendSlot, DelayReason, UserHash, UserKey};
 use homing_wire::admin::histograms::{Counts, HistogramRow};
 use homing_wire::admin::{
-    CONFIRMS, DirectorRow, DrainRow, FAILED, Fact, FailureRow, HealthRow, Host, LookupRow, Peer,
-    REQUESTS, RemovedHost, UserRow,
+    ANOTHER_PROXY, DirectorRow, DrainRow, FAILED, Fact, FailureRow, HealthRow, Host, LookupRow,
+    Peer, RemovedHost, THIS_PROXY, UserRow,
 };
 use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
@@ -75,15 +74,6 @@ pub fn removed_hosts(
         name: name_of(id),
     };
     removed.chain(others).map(row).collect()
-}
-
-/// The reason of a failed login as a clause. Only timeouts have two wordings, so other rows keep their text.
-pub fn failure_text(row: &FailureRow, wording: Wording) -> &str {
-    let mut timeouts = DelayReason::ALL.into_iter().map(Reason::TimedOut);
-    match timeouts.find(|reason| reason.word() == row.reason) {
-        Some(reason) if wording == Wording::Current => reason.text(wording),
-        _ => &row.text,
-    }
 }
 
 /// The rows of HOMING-HISTOGRAMS. `total`: how many serving cores there are.
@@ -241,9 +231,9 @@ pub fn facts(hash: UserHash, known: Option<&Whereabouts>, failed: u64) -> Vec<Fa
         facts.push(("moves from", from));
         facts.push(("moves to", moving.new.to_string()));
         let by = if moving.ours {
-            "this director"
+            THIS_PROXY
         } else {
-            "another director"
+            ANOTHER_PROXY
         };
         facts.push(("moved by", by.to_owned()));
     }
@@ -251,7 +241,7 @@ pub fn facts(hash: UserHash, known: Option<&Whereabouts>, failed: u64) -> Vec<Fa
         facts.push(("refreshed", entry.stamp().0.to_string()));
         let decider = match known.decider {
             Some(id) => id.to_string(),
-            None => "this director".to_owned(),
+            None => THIS_PROXY.to_owned(),
         };
         facts.push(("decided by", decider));
     }
@@ -259,10 +249,6 @@ pub fn facts(hash: UserHash, known: Option<&Whereabouts>, failed: u64) -> Vec<Fa
         facts.push(("drain", word(drain.state).to_owned()));
     }
     facts.push((FAILED, failed.to_string()));
-    if hash.0 == 0 {
-        facts.push((CONFIRMS, "yes".to_owned()));
-        facts.push((REQUESTS, "yes".to_owned()));
-    }
     let owned = |(name, value): (&str, String)| (name.to_owned(), value);
     facts.into_iter().map(owned).collect()
 }

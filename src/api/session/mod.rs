@@ -6,7 +6,6 @@
 
 use memchr::memchr;
 
-use super::json_command::JsonReply;
 use super::{Response, UserList};
 use crate::features::{CLIENT_GREETING, Features};
 use homing_wire::admin::{AdminError, Command, END_OF_LIST, GREETING, MAX_LINE, handshake, parse};
@@ -49,8 +48,6 @@ pub struct Session {
     line: Vec<u8>,
     /// Something is under way.
     busy: bool,
-    /// The command under way came as JSON.
-    json_reply: Option<JsonReply>,
     ended: bool,
     fault: Option<Fault>,
     /// Output that waits for the client.
@@ -67,7 +64,6 @@ impl Default for Session {
             wants_features: false,
             line: Vec::new(),
             busy: false,
-            json_reply: None,
             ended: false,
             fault: None,
             out: GREETING.to_vec(),
@@ -85,17 +81,12 @@ impl Session {
         }
     }
 
-    /// [`Session::line_limit`] at a daemon with these features.
-    pub fn line_limit_at(start: &[u8], features: &crate::features::Features) -> usize {
-        let is_known = if start.starts_with(DISABLE) {
-            features.reads_long_ranges
-        } else {
-            features.reads_dumps
-        };
-        if is_known {
-            Session::line_limit(start)
-        } else {
+    /// [`Session::line_limit`] at a Homing with these features.
+    pub fn line_limit_at(start: &[u8], features: &Features) -> usize {
+        if start.starts_with(DISABLE) && !features.reads_long_ranges {
             MAX_LINE
+        } else {
+            Session::line_limit(start)
         }
     }
 
@@ -190,34 +181,20 @@ impl Session {
         self.busy = false;
     }
 
-    /// The command under way is answered in JSON. The next one is answered in lines again.
-    pub fn reply_in_json(&mut self) {
-        self.json_reply = Some(JsonReply::default());
-    }
-
     /// Answers the command that is under way.
     pub fn respond(&mut self, response: &Response) {
-        match self.json_reply.take() {
-            Some(reply) => reply.write(response, &mut self.out),
-            None => response.write(&mut self.out),
-        }
+        response.write(&mut self.out);
         self.busy = false;
     }
 
     /// Answers with the next rows of a list, at most `most`. False: there are no more.
     pub fn write_users(&mut self, list: &mut UserList, most: usize) -> bool {
-        list.next_rows(most, |row| match &mut self.json_reply {
-            Some(reply) => reply.write_user(&row, &mut self.out),
-            None => row.write(&mut self.out),
-        })
+        list.next_rows(most, |row| row.write(&mut self.out))
     }
 
     /// All rows of a list were put into [`Session::out`].
     pub fn end_list(&mut self) {
-        match self.json_reply.take() {
-            Some(reply) => reply.end_users(&mut self.out),
-            None => self.out.push(END_OF_LIST),
-        }
+        self.out.push(END_OF_LIST);
         self.busy = false;
     }
 
@@ -248,8 +225,6 @@ impl Session {
 pub struct InterruptedSession {
     /// The client has sent its greeting.
     pub is_greeted: bool,
-    /// The command under way gets its reply in JSON.
-    pub replies_in_json: bool,
     /// What the next process reads first.
     pub unread: Vec<u8>,
     /// What it sends first.
@@ -266,7 +241,6 @@ impl Session {
         }
         self.fault.is_none().then_some(InterruptedSession {
             is_greeted: self.greeted,
-            replies_in_json: goes_on && self.json_reply.is_some(),
             unread,
             unsent: self.out,
         })
@@ -278,7 +252,6 @@ impl Session {
             input: interrupted.unread,
             greeted: interrupted.is_greeted,
             busy: goes_on,
-            json_reply: interrupted.replies_in_json.then(JsonReply::default),
             out: interrupted.unsent,
             ..Session::default()
         }

@@ -3,10 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::released::decode_value;
 use crate::ring_report::Unanswered;
+use homing_wire::name_text::decode_text;
+
+/// Reads the value of a setting, which travels with ids for names so that proxies can compare it.
+fn decode_value<'de, D: Deserializer<'de>>(json: D) -> Result<String, D::Error> {
+    String::deserialize(json).map(|value| decode_text(&value))
+}
 
 /// Asks all proxies for their configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

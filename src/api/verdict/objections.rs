@@ -92,7 +92,7 @@ pub(super) fn blame_promotion(symptoms: &mut [Symptom<'_>]) {
 }
 
 fn next_command(objection: &Objection) -> String {
-    let command = match (objection.kind, objection.next_command()) {
+    let command = match (objection.kind, objection.look) {
         (ObjectionKind::Promotion, _) | (_, "") => EVENTS,
         // That is the command which prints the finding.
         (_, "homing status") => BACKENDS,

@@ -13,6 +13,7 @@ use super::directory::Directory;
 use super::error::DemoError;
 use super::port::ReservedPort;
 use crate::operator::{Client, Place, call};
+use homing_api::operator::ring::ListRing;
 use homing_api::process::ShowProcess;
 use homing_api::tier::{ProxyState, ShowTier};
 use homing_wire::admin::{Host, RingStatus};
@@ -157,7 +158,7 @@ path = {login}
     /// Fails unless this proxy is in a synced ring, where `size` proxies answer it and serve clients.
     pub(super) fn check_ring(&self, size: usize) -> Result<(), DemoError> {
         let mut admin = self.admin()?;
-        let peers = admin.proxies().map_err(DemoError::Admin)?;
+        let peers = admin.run(&ListRing {}).map_err(DemoError::Admin)?.peers;
         let own = peers.iter().find(|peer| peer.kind == "self");
         let is_synced = own.is_some_and(|own| own.status == RingStatus::Synced.to_string());
         check(is_synced, || {

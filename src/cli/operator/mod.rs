@@ -3,7 +3,7 @@
 //! | module | what |
 //! |---|---|
 //! | `grouped` | `homing backend`, `user` and `proxy`: their command lines, and what each calls |
-//! | `options` | the command lines of the older spellings |
+//! | `options` | the command lines of doveadm's verbs and of special tasks; their values |
 //! | `tier` | what all proxies say: `top`, `events`, and the lists |
 //! | `connection` | where the proxy is, and one connection to it |
 //! | `display` | tables, JSON, and what several commands print |
@@ -41,12 +41,12 @@ pub(super) use tier::settings::{ConfigShowArgs, show as show_config};
 pub(super) use tier::verdict::reject_check;
 
 use backends::up::{self, Afterwards};
-use backends::{changes, drain, flush, health, plan_command, restore};
+use backends::{changes, drain, flush, restore};
 use connection::source::{AdminOptions, Source};
 use failure::Outcome;
-use proxy::{histogram, mail, requests};
+use proxy::{histogram, requests};
 use ring::members;
-use users::{migrate, placement, suspensions, user_map, why};
+use users::{placement, user_map, why};
 
 use connection::backends::Target;
 use homing_api::operator::backends::BackendChange;
@@ -64,9 +64,6 @@ pub(super) fn run(command: &OperatorCommand) -> ExitCode {
             &Target::from(&args.host),
             BackendChange::Weight(args.weight),
         ),
-        OperatorCommand::Up(args) if args.release => {
-            up::up(&args.common, &Target::from(&args.host), Afterwards::Release)
-        }
         OperatorCommand::Up(args) => {
             up::up(&args.common, &Target::from(&args.host), Afterwards::Hold)
         }
@@ -82,36 +79,30 @@ pub(super) fn run(command: &OperatorCommand) -> ExitCode {
             let options = FlushOptions {
                 force: args.force_flush,
                 max_parallel: args.max_parallel,
-                graceful: args.graceful,
+                graceful: None,
             };
             let host = Some(args.host.as_str()).filter(|host| *host != "all");
             flush::run(&args.common, host, &options, false)
         }
         OperatorCommand::Move(args) => {
             let source = Source::new(&args.common).hashing(&args.hash);
-            placement::move_user(&source, &args.user, &args.host, args.graceful)
+            placement::move_user(&source, &args.user, &args.host, None)
         }
         OperatorCommand::Kick(args) => {
             let kick = KickUser {
                 user: args.user.clone(),
                 passdb_field: args.passdb_field.clone(),
-                graceful: args.graceful,
+                graceful: None,
                 counts: true,
             };
             placement::kick(&args.common, &kick)
         }
-        OperatorCommand::Suspend(args) => suspensions::suspend(args),
-        OperatorCommand::Resume(args) => suspensions::resume(args),
-        OperatorCommand::Migrate(args) => migrate::run(args),
         OperatorCommand::Drain(args) => drain::run(args),
-        OperatorCommand::Health(args) => health::run(args),
-        OperatorCommand::Sessions(args) => mail::run(args),
         OperatorCommand::Request(command) => requests::run(command),
         OperatorCommand::UserMap(args) => user_map::run(args),
         OperatorCommand::Dump(args) => restore::dump(args),
         OperatorCommand::Restore(args) => restore::restore(args),
         OperatorCommand::Ring(args) => members::run(args),
-        OperatorCommand::Plan(args) => plan_command::run(args),
         OperatorCommand::Why(args) => why::run(args),
         OperatorCommand::Histogram(args) => histogram::run(args),
     })

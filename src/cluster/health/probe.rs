@@ -63,7 +63,7 @@ impl Probing {
         }
     }
 
-    /// Why it has failed, for the log and `homing health`.
+    /// Why it has failed, for the log and `homing backend health`.
     fn explain(&self, error: &UpstreamError) -> String {
         let RunningInquiry {
             upstream, inquiry, ..

@@ -3,7 +3,6 @@
 
 use std::fmt;
 
-use super::released::phrases::CERTIFICATE;
 use super::{CanLogIn, NAMED, Objection, ObjectionKind, RING};
 
 /// What is wrong with a certificate. Dates are written out.
@@ -103,7 +102,7 @@ impl fmt::Display for CertificateWarning {
             CertificateDefect::ExpiredCrl { .. } => "revocation list ",
             _ => "",
         };
-        write!(f, "{CERTIFICATE}{kind}{}: {}", self.file, self.defect)
+        write!(f, "certificate {kind}{}: {}", self.file, self.defect)
     }
 }
 
@@ -113,7 +112,7 @@ pub(super) fn of_ring() -> Objection {
         kind: ObjectionKind::Transient,
         everybody: CanLogIn::Partly,
         text: format!(
-            "{CERTIFICATE}of the ring: it has expired, and other proxies reject new connections: renew it"
+            "certificate of the ring: it has expired, and other proxies reject new connections: renew it"
         ),
         look: RING,
     }
@@ -134,7 +133,7 @@ pub(super) fn objections(warnings: &[CertificateWarning]) -> Vec<Objection> {
     let mut all: Vec<Objection> = named.collect();
     all.sort_by_key(|it| it.everybody);
     if all.len() > NAMED {
-        let more = format!("{CERTIFICATE}warnings: {} more", all.len() - NAMED);
+        let more = format!("certificate warnings: {} more", all.len() - NAMED);
         all[NAMED].text = more;
         all.truncate(NAMED + 1);
     }

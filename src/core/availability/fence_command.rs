@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use super::released::phrases::{NO_FENCE_COMMAND, UNFENCED};
 use super::{CanLogIn, HEALTH, Objection, ObjectionKind, names};
 use crate::health::{Decision, FenceStatus, Row};
 use homing_wire::identity::BackendId;
@@ -47,7 +46,9 @@ fn of_backend(id: BackendId, status: &FenceStatus) -> Objection {
     Objection {
         kind: ObjectionKind::Hazard,
         everybody: CanLogIn::Partly,
-        text: format!("{UNFENCED} {id} fail temporarily until it is fenced: {status}{remedy}"),
+        text: format!(
+            "the users of backend {id} fail temporarily until it is fenced: {status}{remedy}"
+        ),
         look: HEALTH,
     }
 }
@@ -57,7 +58,7 @@ fn of_proxies(proxies: &[MemberId]) -> Option<Objection> {
     (!all.is_empty()).then(|| Objection { kind: ObjectionKind::Hazard,
         everybody: CanLogIn::Yes,
         text: format!(
-            "{NO_FENCE_COMMAND} {}: set it at all proxies, and upgrade those that are too old for it",
+            "health_fence_command is missing at {}: set it at all proxies, and upgrade those that are too old for it",
             names(&all)
         ),
         look: HEALTH,

@@ -1,8 +1,5 @@
 //! Suspended users, maps that differ, and proxies that cannot take part in a change of homes.
 
-use super::released::phrases::{
-    HOMES_FIXED, HOMES_UNKNOWN, MAPS_DIFFER, SUSPENSIONS, UNCOMPARED_RECORDS,
-};
 use super::{CanLogIn, NAMED, Objection, ObjectionKind, RING};
 use crate::Wall;
 use crate::homes::{HomesState, MapAgreement, MissingRecords, ProxyName};
@@ -11,6 +8,13 @@ use crate::renamed::{FormerRecord, RenamedSummary};
 use crate::snapshot::Snapshot;
 use crate::suspension::reason_and_operator;
 use crate::words::rough_duration;
+
+/// The objection, and the line of the log, for home records that no other proxy has confirmed.
+pub(crate) const UNCOMPARED_RECORDS: &str = "home records may be outdated: this proxy has not reached all others since \
+    its start, and they may have later ones. Start the missing proxies, or remove them from the ring";
+const MAPS_DIFFER: &str = "user maps differ: ";
+const HOMES_UNKNOWN: &str = "homes are unknown: ";
+const SUSPENSIONS: &str = "homing user suspend";
 
 /// The command that tells more about user maps.
 const MAPS: &str = "homing user-map";
@@ -157,7 +161,7 @@ impl HomesFacts {
             add(CanLogIn::Yes, UNCOMPARED_RECORDS.to_owned(), RING);
         }
         if let Some(why) = self.state.unsupported {
-            add(CanLogIn::Yes, format!("{HOMES_FIXED}{why}"), RING);
+            add(CanLogIn::Yes, format!("homes cannot change: {why}"), RING);
         }
         for (age, user, why) in &self.oldest {
             let text = format!(

@@ -1,6 +1,5 @@
 //! Named backends that have no address or change it, and proxies that cannot dial them.
 
-use super::released::phrases::LOCATORS;
 use super::{BACKENDS, CanLogIn, NAMED, Objection, ObjectionKind, RING};
 use crate::ring::LocatorEvent;
 use crate::snapshot::{BackendView, Snapshot};
@@ -11,7 +10,7 @@ pub fn of_locators(snapshot: &Snapshot) -> Vec<Objection> {
     let objection = |text: String, look| Objection {
         kind: ObjectionKind::Hazard,
         everybody: CanLogIn::Partly,
-        text: format!("{LOCATORS}{text}"),
+        text: format!("named backends: {text}"),
         look,
     };
     let older = locators.older_proxy().map(LocatorEvent::OlderProxy);

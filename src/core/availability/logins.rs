@@ -5,7 +5,6 @@ use std::time::Duration;
 use super::{CanLogIn, HEALTH, Objection, ObjectionKind, RING};
 use crate::DelayReason;
 use crate::failures::{Reason, Recent, Trouble};
-use crate::wording::Wording;
 use crate::words::counted;
 
 /// A login or a move that waits longer is stalled. An ordinary move takes a second or two.
@@ -14,7 +13,7 @@ pub const LONG_WAIT: Duration = Duration::from_secs(5);
 const OVER: u64 = 60;
 
 /// The command that lists failed logins.
-pub(super) const FAILURES: &str = "homing why";
+const FAILURES: &str = "homing user failures";
 
 /// Logins that have waited for their user's backend to be decided for more than [`LONG_WAIT`], and still wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,12 +61,11 @@ pub(super) fn of_overdue_moves(count: usize) -> Option<Objection> {
 
 /// The objection for recent failed logins. `None`: the failures are over, or a client can cause them. Somebody always
 /// mistypes a password.
-pub(super) fn of_failures(recent: &Recent, wording: Wording) -> Option<Objection> {
+pub(super) fn of_failures(recent: &Recent) -> Option<Objection> {
     let Recent { reason, count, ago } = *recent;
     if !reason.is_ours() || ago >= OVER {
         return None;
     }
-    let reason = reason.text(wording);
     let what = match count {
         1 => "login or delivery",
         _ => "logins or deliveries",

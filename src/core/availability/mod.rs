@@ -1,7 +1,7 @@
 //! What one proxy finds wrong with its own state: the [`Facts`], and an [`Objection`] for each fault.
 //!
 //! The only judge for people is `homing_api::verdict`, which takes the objections by their [`ObjectionKind`].
-//! Scripts and older releases get their answer from [`released`].
+//! The proxy's own [`Availability`] is for `logins` in JSON, and for the summary that other proxies get.
 
 mod certificate;
 mod facts;
@@ -12,7 +12,6 @@ mod logins;
 mod not_accepting;
 mod pairs;
 mod placement;
-pub mod released;
 mod spellings;
 mod split;
 mod state_file;
@@ -20,15 +19,16 @@ mod tier;
 mod unfenced;
 mod unreachable;
 
+use std::fmt;
+
 use crate::ring::{FencingStatus, RulesStatus, VoteObstacle};
 use crate::split::Split;
-use crate::wording::Wording;
-use released::phrases::{HEARD, MAP_REFUSED, SUSPENSIONS};
 
 use crate::Mono;
 use crate::failures::Recent;
 pub use certificate::{CertificateDefect, CertificateWarning};
 pub use fence_command::FenceCommandFacts;
+pub(crate) use homes::UNCOMPARED_RECORDS;
 pub use homes::{HomesFacts, MapOutage};
 pub use locators::of_locators;
 pub use logins::{LONG_WAIT, WaitingLogins};
@@ -163,12 +163,48 @@ pub struct Facts {
     pub homes: HomesFacts,
 }
 
+/// Whether everybody can log in by one proxy's own facts, and why not.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Availability {
+    /// Whether everybody can log in.
+    pub everybody: CanLogIn,
+    /// The objections, the worst first.
+    pub objections: Vec<Objection>,
+}
+
+impl fmt::Display for Availability {
+    /// One line: the answer and the worst reason.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self.everybody {
+            CanLogIn::Yes => "Yes",
+            CanLogIn::Partly => "Partly",
+            CanLogIn::No => "No",
+        })?;
+        let Some(first) = self.objections.first() else {
+            return Ok(());
+        };
+        write!(f, ": {}", first.text)
+    }
+}
+
 impl Facts {
+    /// Judges whether everybody can log in.
+    pub fn availability(&self) -> Availability {
+        let mut objections = self.objections();
+        // Stable: of what is equally bad the cause is named before what comes of it.
+        objections.sort_by_key(|objection| objection.everybody);
+        Availability {
+            everybody: objections
+                .first()
+                .map_or(CanLogIn::Yes, |worst| worst.everybody),
+            objections,
+        }
+    }
+
     /// All objections, each cause before its effects.
-    pub fn objections(&self, wording: Wording) -> Vec<Objection> {
-        let of_failures = |recent| logins::of_failures(recent, wording);
+    pub fn objections(&self) -> Vec<Objection> {
         let fencing = self.ring.fencing.as_ref().and_then(of_fencing);
-        let ring = split::objections(&self.ring, wording).chain(fencing);
+        let ring = split::objections(&self.ring).chain(fencing);
         let ring = ring.chain(of_ring(&self.ring));
         let ring = tier::own_absence(self).into_iter().chain(ring);
         let unreachable = self.unreachable.iter();
@@ -185,13 +221,13 @@ impl Facts {
             .chain(self.ring.has_expired_certificate.then(certificate::of_ring))
             .chain(tier::absence_of_others(&self.ring.absent))
             .chain(self.map_refusal.as_deref().map(of_map_refusal))
-            .chain(missing(&self.ring, wording))
+            .chain(missing(&self.ring))
             .chain(self.no_quorum.map(NoQuorum::objection))
             .chain(self.ring.tunnel.as_deref().map(of_tunnel))
             .chain(self.homes.objections())
             .chain(logins::of_overdue_moves(self.ring.overdue_moves))
             .chain(self.waiting.iter().map(WaitingLogins::objection))
-            .chain(self.failures.iter().filter_map(of_failures))
+            .chain(self.failures.iter().filter_map(logins::of_failures))
             .chain(self.state_fault.as_ref().map(StateFault::objection))
             .chain(spellings::objection(&self.spellings))
             .collect()
@@ -230,19 +266,7 @@ pub struct Objection {
     pub look: &'static str,
 }
 
-impl Objection {
-    /// The command of [`Objection::look`], as the manual spells it.
-    pub fn next_command(&self) -> &'static str {
-        match self.look {
-            RING => "homing proxy list",
-            SUSPENSIONS => "homing user suspend",
-            logins::FAILURES => "homing user failures",
-            command => command,
-        }
-    }
-}
-
-const RING: &str = "homing ring status";
+const RING: &str = "homing proxy list";
 const BACKENDS: &str = "homing status";
 const HEALTH: &str = "homing backend health";
 
@@ -306,7 +330,7 @@ fn of_map_refusal(why: &str) -> Objection {
     Objection {
         kind: ObjectionKind::Hazard,
         everybody: CanLogIn::Partly,
-        text: format!("{MAP_REFUSED}: {why}"),
+        text: format!("the old user map is in force: {why}"),
         look: "homing user-map",
     }
 }
@@ -322,7 +346,7 @@ fn of_tunnel(neighbour: &str) -> Objection {
     }
 }
 
-fn missing(ring: &Ring, wording: Wording) -> Option<Objection> {
+fn missing(ring: &Ring) -> Option<Objection> {
     let (all, missing) = (ring.proxies as usize, ring.missing.len());
     if missing == 0 {
         return None;
@@ -330,15 +354,15 @@ fn missing(ring: &Ring, wording: Wording) -> Option<Objection> {
     let names = names(&ring.missing);
     let are = if missing == 1 { "is" } else { "are" };
     let heard = all.saturating_sub(missing);
-    let alone = match heard {
-        1 => wording.pick("this director is alone, ", "this proxy is alone, "),
-        _ => "",
+    let alone = if heard == 1 {
+        "this proxy is alone, "
+    } else {
+        ""
     };
-    let proxies_heard = wording.pick(HEARD, " proxies heard: ");
     Some(Objection {
         kind: ObjectionKind::SilentProxies,
         everybody: CanLogIn::Partly,
-        text: format!("{alone}{heard} of {all}{proxies_heard}{names} {are} silent"),
+        text: format!("{alone}{heard} of {all} proxies heard: {names} {are} silent"),
         look: RING,
     })
 }
@@ -419,7 +443,6 @@ fn of_tag(tag: &Tag, worst: CanLogIn) -> Option<Objection> {
 
 #[cfg(test)]
 mod tests {
-    use super::released::judge;
     use super::*;
     use homing_wire::ring::MemberId;
 
@@ -453,7 +476,7 @@ mod tests {
     pub(super) fn says(change: impl FnOnce(&mut Facts), text: &str) {
         let mut facts = good();
         change(&mut facts);
-        assert_eq!(judge(&facts).to_string(), text);
+        assert_eq!(facts.availability().to_string(), text);
     }
 
     #[test]
@@ -490,7 +513,7 @@ mod tests {
         says(|_| {}, "Yes");
         says(
             |it| it.ring.missing = vec!["10.0.0.3:9090".to_owned()],
-            "Partly: 2 of 3 directors heard: 10.0.0.3:9090 is silent",
+            "Partly: 2 of 3 proxies heard: 10.0.0.3:9090 is silent",
         );
         says(
             |it| it.tags = vec![tag("", [8, 8, 6], [60, 100])],
@@ -576,7 +599,7 @@ mod tests {
     fn faults_of_the_ring_have_their_lines() {
         says(
             |it| (it.ring.proxies, it.ring.missing) = (2, vec!["10.0.0.2:9090".to_owned()]),
-            "Partly: this director is alone, 1 of 2 directors heard: 10.0.0.2:9090 is silent",
+            "Partly: this proxy is alone, 1 of 2 proxies heard: 10.0.0.2:9090 is silent",
         );
         says(
             |it| it.ring.has_expired_certificate = true,
@@ -590,7 +613,7 @@ mod tests {
         facts.ring.missing = (1..=5).map(|it| format!("10.0.0.{it}:9090")).collect();
         facts.ring.proxies = 9;
         facts.tags = vec![tag("", [2, 2, 0], [5, 5])];
-        let availability = judge(&facts);
+        let availability = facts.availability();
         assert_eq!(availability.everybody, CanLogIn::No);
         let texts: Vec<&str> = availability
             .objections
@@ -601,7 +624,7 @@ mod tests {
             texts,
             [
                 "all 2 backends that accept new users fail their checks",
-                "4 of 9 directors heard: 10.0.0.1:9090, 10.0.0.2:9090, 10.0.0.3:9090 and 2 more are silent",
+                "4 of 9 proxies heard: 10.0.0.1:9090, 10.0.0.2:9090, 10.0.0.3:9090 and 2 more are silent",
             ]
         );
         assert_eq!(availability.objections[0].look, "homing backend health");

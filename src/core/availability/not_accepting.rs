@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use super::released::phrases::NOT_ACCEPTING;
 use super::{CanLogIn, HEALTH, Objection, ObjectionKind};
 use crate::health::{Decision, Row};
 
@@ -16,7 +15,7 @@ pub fn of_full_backends(checks: &[Row]) -> Vec<Objection> {
         kind: ObjectionKind::FullBackend,
         everybody: CanLogIn::Partly,
         text: format!(
-            "backend {backend} {NOT_ACCEPTING}: its sessions work, but new logins get no greeting, and new users {}. \
+            "backend {backend} is not accepting: its sessions work, but new logins get no greeting, and new users {}. \
              In Dovecot, raise process_limit of the login services, or let each process serve many clients",
             match gets_new_users {
                 true => "still go there",

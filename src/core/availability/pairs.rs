@@ -1,6 +1,5 @@
 //! Tags that have failed over, are switching, or cannot fail over.
 
-use super::released::phrases::STANDBY;
 use super::{BACKENDS, CanLogIn, Objection, ObjectionKind, RING};
 use crate::TagId;
 use crate::health::{Decision, Row};
@@ -16,7 +15,7 @@ fn objection(everybody: CanLogIn, text: &str, look: &'static str) -> Objection {
     Objection {
         kind: ObjectionKind::Hazard,
         everybody,
-        text: format!("{STANDBY}{text}"),
+        text: format!("standby: {text}"),
         look,
     }
 }

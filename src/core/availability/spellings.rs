@@ -1,6 +1,5 @@
 //! One mailbox that may be in use under two names, such as `ann` and `ann@example.org`.
 
-use super::released::phrases::TWO_SPELLINGS;
 use super::{CanLogIn, Objection, ObjectionKind};
 use homing_wire::traffic::NameSpellings;
 
@@ -10,7 +9,7 @@ pub fn spelling_warning(spellings: &NameSpellings) -> Option<String> {
     let with_domain = spellings.with_domain.as_ref()?;
     let domain = with_domain.rsplit('@').next().unwrap_or_default();
     Some(format!(
-        "{TWO_SPELLINGS}, such as {without_domain} and {with_domain}, so one mailbox can be open on two backends. \
+        "user names have two spellings, such as {without_domain} and {with_domain}, so one mailbox can be open on two backends. \
          Set auth_default_domain = \"{domain}\" (docs/guides/user-names.md, changing the default domain), or \
          distinct_domainless_names = true if these are different mailboxes"
     ))

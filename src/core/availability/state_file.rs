@@ -1,6 +1,5 @@
 //! A `state_path` that cannot be written.
 
-use super::released::phrases::STATE_UNSAVED;
 use super::{CanLogIn, Objection, ObjectionKind};
 
 /// Why the files of `state_path` cannot be written.
@@ -20,7 +19,7 @@ impl StateFault {
             kind: ObjectionKind::Hazard,
             everybody: CanLogIn::Yes,
             text: format!(
-                "{STATE_UNSAVED} in {path}: {error}. Suspensions cannot complete, nor failovers without fencing; \
+                "the state cannot be saved in {path}: {error}. Suspensions cannot complete, nor failovers without fencing; \
                  check that disk"
             ),
             look: "",

@@ -1,6 +1,5 @@
 //! Proxies that serve without a lease in a ring with fencing.
 
-use super::released::phrases::PROMISE_VOID;
 use super::{CanLogIn, Objection, ObjectionKind, RING};
 use crate::ring::FencingStatus;
 
@@ -10,7 +9,7 @@ pub(super) fn objection(status: &FencingStatus) -> Option<Objection> {
     (!names.is_empty()).then(|| Objection { kind: ObjectionKind::Hazard,
         everybody: CanLogIn::Yes,
         text: format!(
-            "{PROMISE_VOID}: unfenced at {}. Upgrade that proxy and set director_fencing = true, or remove it",
+            "the promise of fencing is void: unfenced at {}. Upgrade that proxy and set director_fencing = true, or remove it",
             names.join(", ")
         ),
         look: RING,

@@ -1,6 +1,5 @@
 //! Backends that this proxy's mail threads cannot connect to, and whether other proxies have the same trouble.
 
-use super::released::phrases::THIS_PROXY;
 use super::{CanLogIn, HEALTH, Objection, ObjectionKind};
 use homing_wire::identity::BackendId;
 
@@ -35,7 +34,7 @@ impl UnreachableBackend {
             kind: ObjectionKind::Note,
             everybody: CanLogIn::Partly,
             text: format!(
-                "{THIS_PROXY}{alone} cannot connect to backend {backend}, and rejects logins there{elsewhere}"
+                "this proxy{alone} cannot connect to backend {backend}, and rejects logins there{elsewhere}"
             ),
             look: HEALTH,
         }

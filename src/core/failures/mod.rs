@@ -15,7 +15,6 @@ use homing_wire::home::HomeFault;
 use homing_wire::identity::BackendId;
 use homing_wire::metrics::{Exposition, Kind};
 
-use crate::wording::Wording;
 use crate::{DelayReason, Mono, Refusal, Via, Wall};
 use list::FailureList;
 
@@ -137,20 +136,11 @@ impl Reason {
     }
 
     /// The reason as a clause of a sentence.
-    pub fn text(self, wording: Wording) -> &'static str {
+    pub fn text(self) -> &'static str {
         match self {
-            Reason::TimedOut(DelayReason::NotHandshaked) => wording.pick(
-                "this director was not in its ring yet",
-                "this proxy was not in its ring yet",
-            ),
-            Reason::TimedOut(DelayReason::NotSynced) => wording.pick(
-                "the directors did not agree on backends",
-                "the proxies did not agree on backends",
-            ),
-            Reason::TimedOut(DelayReason::Weak) => wording.pick(
-                "the directors did not confirm the user's place",
-                "the proxies did not confirm the user's place",
-            ),
+            Reason::TimedOut(DelayReason::NotHandshaked) => "this proxy was not in its ring yet",
+            Reason::TimedOut(DelayReason::NotSynced) => "the proxies did not agree on backends",
+            Reason::TimedOut(DelayReason::Weak) => "the proxies did not confirm the user's place",
             Reason::TimedOut(DelayReason::Killing) => "the user was being moved",
             Reason::TimedOut(DelayReason::NoBackend) => "no backend took the user",
             Reason::TimedOut(DelayReason::Home) => HomeFault::TimedOut.text(),
@@ -185,7 +175,7 @@ impl Reason {
 
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.text(Wording::Released))
+        f.write_str(self.text())
     }
 }
 

@@ -1,4 +1,4 @@
-//! What was decided about a backend, and its words in the log and in `homing health`.
+//! What was decided about a backend, and its words in the log and in `homing backend health`.
 
 use std::fmt;
 

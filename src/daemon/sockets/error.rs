@@ -70,7 +70,7 @@ impl BindError {
         Self::new(
             BindClass::InUse,
             format!(
-                "another director (or something else) already listens on {path}: stop it; if it \
+                "another proxy (or something else) already listens on {path}: stop it; if it \
                  is Dovecot's own director, set mode = 0 on that unix_listener or fifo_listener \
                  in \"service director\" and reload Dovecot"
             ),

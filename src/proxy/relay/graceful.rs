@@ -14,7 +14,7 @@ use super::session::{Relay, RelayEnd};
 use crate::sockets::lingering::untaken;
 use crate::thread::context::SessionContext;
 
-/// How long new commands wait if the hold is not extended, as after `homing join`.
+/// How long new commands wait if the hold is not extended, as after `homing proxy resume`.
 const HOLD: Duration = Duration::from_secs(3);
 
 impl Relay {

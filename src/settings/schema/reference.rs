@@ -1,11 +1,10 @@
-//! All settings as Markdown: a page by topic for people, and one table for scripts.
+//! All settings as a page of the manual, by topic.
 
 use std::fmt::Write;
 
 use super::keys::{HEALTH_KEYS, LISTENER_KEYS, ListenerKey, TAG_KEYS};
-use super::table::{Reload, Spec, TABLE};
+use super::table::{Reload, Spec};
 use super::topics::TOPICS;
-use crate::grammar::kinds::Kind::{AbsolutePath, Bool, List, Path, Size, Text, Time, Uint};
 
 /// The keys of one kind of table in the configuration file.
 struct Table {
@@ -122,43 +121,6 @@ fn prose(text: &str) -> String {
         }
     };
     Vec::from_iter(text.split(' ').map(word)).join(" ")
-}
-
-/// One row for each setting. `homing settings` has been released with these columns.
-pub fn reference() -> String {
-    let mut out = String::from(
-        "# Settings\n\n\
-         | setting | type | default | range | a change takes effect | what it governs |\n\
-         |---|---|---|---|---|---|\n",
-    );
-    for spec in TABLE.iter() {
-        let (kind, default) = (spec.kind.name(), default(spec));
-        let (range, reload) = (spec.range_text(), spec.reload().name());
-        let mut row = |name: &str, about: &str| {
-            let _ = writeln!(
-                out,
-                "| `{name}` | {kind} | {default} | {range} | {reload} | {about} |"
-            );
-        };
-        let preferred = spec.preferred_name;
-        row(preferred, spec.about);
-        if spec.name != preferred {
-            let about = format!("The older name of `{preferred}`. It stays valid.");
-            row(spec.name, &about);
-        }
-    }
-    out.push_str("\n## Types\n\n| type | accepted |\n|---|---|\n");
-    for kind in [Time, Uint, Size, Bool, Text, Path, AbsolutePath, List] {
-        let _ = writeln!(out, "| {} | {} |", kind.name(), kind.accepts());
-    }
-    for table in tables() {
-        out += &table.introduction();
-        out.push_str("\n| key | accepted | what it governs |\n|---|---|---|\n");
-        for key in table.keys {
-            let _ = writeln!(out, "| `{}` | {} | {} |", key.name, key.accepts, key.about);
-        }
-    }
-    out
 }
 
 #[test]

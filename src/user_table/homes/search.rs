@@ -39,7 +39,7 @@ pub enum HomeRefusal {
     NoHome,
     /// The map or the ring has not answered.
     MapFailed(MapFailure),
-    /// `homing suspend` or `homing migrate`.
+    /// `homing user suspend` or `homing user migrate`.
     Suspended,
     /// The maps of two proxies give different answers for this user.
     Disputed,

@@ -200,8 +200,6 @@ commands! {
     }
     /// Whether backends take clients' addresses from the mail proxy: [`super::TrustRow`]s.
     "HOMING-MAIL-TRUST" MailTrust
-    /// Whether everybody can log in: [`super::LoginsRow`]s.
-    "HOMING-LOGINS" Logins
     /// The last failed logins, of this user or of all: [`super::FailureRow`]s.
     "HOMING-FAILURES" Failures(user: Option<User> = optional_user())
     /// The checks of backends: [`super::HealthRow`]s.
@@ -212,6 +210,11 @@ commands! {
     "HOMING-HEALTH-RELEASE" HealthRelease(backend: BackendId = host())
     /// How long lookups took at this serving core, or at all: [`super::histograms::HistogramRow`]s.
     "HOMING-HISTOGRAMS" Histograms(core: Option<u32> = optional_number("number of a core"))
+    /// A typed request as JSON. The reply is one line of JSON.
+    "HOMING-REQUEST" Request(json: TextArg = text("request"))
+
+    // The rest are the words of typed requests in the log and the audit trail. No client may send them.
+
     /// The mail proxy turns clients away.
     "HOMING-BAN" Ban {
         /// The banned network.
@@ -224,14 +227,10 @@ commands! {
     }
     /// Ends a ban.
     "HOMING-BAN-END" BanEnd(network: Network = network())
-    /// The bans: [`super::BanRow`]s.
-    "HOMING-BAN-LIST" BanList
     /// Closes the mail listeners. Sessions end within this many seconds; `None`: they go on.
     "HOMING-LEAVE" Leave(within: Option<u32> = optional_number("number of seconds"))
     /// Opens the mail listeners again.
     "HOMING-JOIN" Join
-    /// A typed request, or any other command, as JSON. The reply is one line of JSON.
-    "HOMING-REQUEST" Request(json: TextArg = text("request"))
 }
 
 impl Command {
@@ -290,6 +289,16 @@ pub fn handshake(line: &[u8]) -> Result<(), AdminError> {
 /// # Errors
 /// `Empty`, `Unknown`, `Missing`, `BadArgument`.
 pub fn parse(line: &[u8]) -> Result<Command, AdminError> {
+    match parse_logged(line)? {
+        logged @ (Command::Ban { .. } | Command::BanEnd(_) | Command::Leave(_) | Command::Join) => {
+            Err(AdminError::Unknown(shown(logged.word().as_bytes())))
+        }
+        command => Ok(command),
+    }
+}
+
+/// As [`parse`], for a line of the audit trail, where some typed requests have words of their own.
+pub(crate) fn parse_logged(line: &[u8]) -> Result<Command, AdminError> {
     let line = &line[..memchr(0, line).unwrap_or(line.len())];
     if line.is_empty() {
         return Err(AdminError::Empty);
@@ -327,7 +336,6 @@ mod tests {
                 why,
             }),
             any::<IpAddr>().prop_map(|ip| Command::BanEnd(Network(ip.to_canonical().into()))),
-            Just(Command::BanList),
         ]
     }
 
@@ -389,7 +397,6 @@ mod tests {
             ),
             any::<BackendId>().prop_map(Command::DrainCancel),
             Just(Command::DrainList),
-            Just(Command::Logins),
             prop::option::of(user()).prop_map(Command::Failures),
             Just(Command::HealthList),
             Just(Command::MailTrust),
@@ -431,7 +438,7 @@ mod tests {
         fn a_proxy_reads_what_was_written(command in any_command()) {
             let line = command.line();
             prop_assert!(!line.contains(&b'\n') && !line.contains(&b'\r'));
-            prop_assert_eq!(parse(&line), Ok(command));
+            prop_assert_eq!(parse_logged(&line), Ok(command));
         }
     }
 }

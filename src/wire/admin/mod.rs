@@ -17,6 +17,7 @@ mod rows;
 mod waiting;
 
 pub use arguments::{RangeEnd, Rate, TextArg, User, Weight, Whose};
+pub(crate) use command::parse_logged;
 pub use command::{Command, handshake, parse};
 pub use error::{AdminError, Unexpected};
 pub use field::ip_json;
@@ -25,8 +26,7 @@ pub use pair_role::PairRole;
 pub use proxies::{ConnKind, ConnStatus, DirectorRow, Peer, RingStatus, Traffic};
 pub use replies::{Fact, LookupRow, Misplaced, Reply, read_ok, write_ok};
 pub use rows::{
-    BanRow, DrainRow, FailureRow, HealthRow, Host, LoginsRow, MailSessionRow, RemovedHost,
-    TrustRow, UserRow,
+    BanRow, DrainRow, FailureRow, HealthRow, Host, MailSessionRow, RemovedHost, TrustRow, UserRow,
 };
 pub use waiting::{waiting_causes, waiting_line};
 
@@ -42,21 +42,14 @@ pub const MAX_WEIGHT: u32 = 1000;
 /// Ends every list, also one without rows.
 pub const END_OF_LIST: u8 = b'\n';
 
-/// The fact of how many logins of a user have failed. A proxy that tells it knows [`Command::Logins`] and
-/// [`Command::Failures`]: others would hang up.
+/// The fact of how many logins of a user have failed. Dovecot's director has none, and would hang up on
+/// [`Command::Failures`].
 pub const FAILED: &str = "failed logins";
 
-/// A fact of user hash 0. A proxy that tells it knows [`Command::Confirmations`].
-pub const CONFIRMS: &str = "confirms";
-
-/// A fact of user hash 0. A proxy that tells it knows [`Command::Request`].
-pub const REQUESTS: &str = "requests";
-/// A fact of user hash 0: the proxy serves mail clients, and has no listener for Dovecot's processes.
-pub const MAIL_ONLY: &str = "mail only";
-/// A fact of user hash 0: the proxy has a `user_map` or a suspension, and answers the request `FindTag`.
-pub const HOMES: &str = "homes";
-/// A fact of hash 0: how many accounts are under a brute force attack, if any.
-pub const ATTACKS: &str = "attacks";
+/// The code by which a fact names the proxy that was asked.
+pub const THIS_PROXY: &str = "this director";
+/// The code by which a fact names any other proxy.
+pub const ANOTHER_PROXY: &str = "another director";
 
 /// What an operator wants of the mail proxy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -26,8 +26,6 @@ pub enum Reply {
     TagCannotChange,
     /// The backend has changed since the ring was synced.
     BeingUpdated,
-    /// The network is one that is never banned.
-    Trusted,
 }
 
 impl Reply {
@@ -41,7 +39,6 @@ impl Reply {
             Reply::WeightTooHigh,
             Reply::TagCannotChange,
             Reply::BeingUpdated,
-            Reply::Trusted,
         ]
         .into_iter()
         .find(|reply| reply.text().as_bytes() == line)
@@ -57,7 +54,6 @@ impl Reply {
             Reply::WeightTooHigh => "vhost count too large",
             Reply::TagCannotChange => "host tag can't be changed",
             Reply::BeingUpdated => "host is already being updated - try again later",
-            Reply::Trusted => "this network is never banned",
         }
     }
 

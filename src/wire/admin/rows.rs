@@ -213,20 +213,6 @@ pub struct TrustRow {
 
 row_codec!(TrustRow, "HOMING-MAIL-TRUST": backend, trust, own);
 
-/// A row of HOMING-LOGINS. The first one is the answer, `yes`, `partly` or `no`, and one line of text. Each other one says
-/// what speaks against it, the worst first.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LoginsRow {
-    /// `yes`, `partly` or `no`: how bad it is.
-    pub everybody: String,
-    /// The row's finding, in words.
-    pub text: String,
-    /// The command that tells more; empty: none.
-    pub look: String,
-}
-
-row_codec!(LoginsRow, "HOMING-LOGINS": everybody, text, look);
-
 /// A login that has failed at the asked proxy, once or several times for the same reason.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "FailedLogin")]
@@ -282,24 +268,12 @@ pub struct BanRow {
     pub by: String,
 }
 
-row_codec!(BanRow, "HOMING-BAN-LIST": network, since, seconds_left, why, by);
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn rows_are_read_as_they_were_written() {
-        let row = LoginsRow {
-            everybody: "partly".to_owned(),
-            text: "2 of 3\tdirectors".to_owned(),
-            look: String::new(),
-        };
-        let mut line = Vec::new();
-        row.write(&mut line);
-        assert_eq!(line.pop(), Some(b'\n'));
-        assert_eq!(LoginsRow::read(&line), Ok(row));
-        assert!(LoginsRow::read(b"yes").is_err());
         let row = FailureRow {
             user: "a\tb".to_owned(),
             count: 3,
@@ -307,7 +281,7 @@ mod tests {
             via: "proxy".to_owned(),
             ..FailureRow::default()
         };
-        line.clear();
+        let mut line = Vec::new();
         row.write(&mut line);
         assert_eq!(line.pop(), Some(b'\n'));
         assert_eq!(FailureRow::read(&line), Ok(row));
@@ -320,22 +294,6 @@ mod tests {
         row.write(&mut line);
         assert_eq!(line, b"10.0.0.1\tno\t\n");
         assert_eq!(TrustRow::read(&line[..line.len() - 1]), Ok(row));
-    }
-
-    #[test]
-    fn a_ban_comes_back() {
-        let row = BanRow {
-            network: "2001:db8::7/64".parse().unwrap(),
-            since: 5,
-            seconds_left: 600,
-            why: "guesses\tnames".to_owned(),
-            by: "pid 7 uid 0 (root)".to_owned(),
-        };
-        let mut line = Vec::new();
-        row.write(&mut line);
-        assert!(line.starts_with(b"2001:db8::/64\t5\t600\t"));
-        assert_eq!(BanRow::read(line.trim_ascii_end()), Ok(row));
-        assert!(BanRow::read(b"10.0.0.1/8").is_err());
     }
 
     #[test]

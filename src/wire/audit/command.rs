@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::admin::{Command, parse};
+use crate::admin::{Command, parse_logged};
 use crate::line::escape_into;
 use crate::name_text::decode_text;
 
@@ -43,7 +43,7 @@ impl LoggedCommand {
         };
         LoggedCommand {
             words: words.to_owned(),
-            command: parse(&unescape(&line)).ok(),
+            command: parse_logged(&unescape(&line)).ok(),
         }
     }
 

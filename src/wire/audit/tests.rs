@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::admin::parse;
+use crate::admin::parse_logged;
 use crate::identity::MemberId;
 
 #[test]
@@ -43,7 +43,7 @@ fn an_entry_is_decoded_as_it_was_written() {
             let line = line.replace("TEXT", text).into_bytes();
             let entry = AuditEntry {
                 client: AdminClient::Token("deploy".to_owned(), from.clone()),
-                command: LoggedCommand::spelled(&line, parse(&line).unwrap()),
+                command: LoggedCommand::spelled(&line, parse_logged(&line).unwrap()),
                 invocation: None,
             };
             assert_eq!(AuditEntry::decode(&entry.to_string()), entry);

@@ -14,6 +14,10 @@ use homing_kit::released::{documents, record, usage};
 use homing_kit::standalone as rig;
 use record::{Facts, Release};
 
+/// The commands of the manual that the first page of help leaves out.
+const UNLISTED: &str = "add clean completions dovecot-service down drain dump failback failover flush histogram kick \
+    leave man map move remove restore ring state up update user-map version why";
+
 /// The program that is held to the records, or recorded.
 fn homing() -> PathBuf {
     record::program("homing", rig::homing::PROGRAM)
@@ -22,9 +26,7 @@ fn homing() -> PathBuf {
 #[test]
 fn commands_arguments_and_options() {
     let mut facts = usage::of(&homing(), "homing");
-    // The first page of help leaves out older spellings, so each recorded command is asked for its own.
-    let recorded = Release::last().commands();
-    usage::add_unlisted(&homing(), &recorded, &mut facts);
+    usage::add_unlisted(&homing(), "homing", UNLISTED.split_whitespace(), &mut facts);
     // What one process of Homing starts another one with, of another version perhaps.
     for words in [["run", "--take-over"].as_slice(), &["keeper"]] {
         if usage::takes(&homing(), words) {
@@ -36,7 +38,7 @@ fn commands_arguments_and_options() {
 
 #[test]
 fn settings_and_their_defaults() {
-    let output = Command::new(homing()).arg("settings").output();
+    let output = Command::new(homing()).args(["config", "explain"]).output();
     let text = String::from_utf8(output.expect("homing").stdout).expect("text");
     let facts = documents::settings(&text);
     Release::last().hold("settings", &facts);

@@ -84,17 +84,17 @@ const DOCUMENTS: [&str; 23] = [
     "update 127.61.0.17 50",
     "down 127.61.0.17",
     "up 127.61.0.17",
-    "plan add 127.61.0.18",
-    "plan down 127.61.0.11",
-    "plan remove 127.61.0.11",
+    "backend add 127.61.0.18 --dry-run",
+    "backend disable 127.61.0.11 --keep-users --dry-run",
+    "backend remove 127.61.0.11 --dry-run",
     "why user1",
     "why nobody",
     "move user2 127.61.0.13",
     "kick user3",
-    "drain 127.61.0.13 --rate 100",
-    "drain --status",
-    "health",
-    "health hold 127.61.0.13",
+    "backend drain 127.61.0.13 --now --rate 100",
+    "backend list",
+    "backend health",
+    "backend health hold 127.61.0.13",
     "flush 127.61.0.17",
     "remove 127.61.0.17",
     "ring status",
@@ -375,7 +375,7 @@ fn results(homing: &Homing) -> Facts {
     fs::write(&users, "user1\nuser2\n").expect("a list of users");
     let mut facts = Facts::default();
     for words in DOCUMENTS {
-        if words == "drain --status" {
+        if words == "backend list" {
             // Only a running drain has an end, and on a busy machine the one before is over by now.
             command(homing, "backend drain 127.61.0.11 --within 1h");
         }
@@ -384,7 +384,7 @@ fn results(homing: &Homing) -> Facts {
             &format!("{words} --json").replace("@USERS@", &users.display().to_string()),
         );
         documents::shape(words, &json(&text), &mut facts);
-        if words == "drain --status" {
+        if words == "backend list" {
             // Once it is empty, the backend's failed check would be no fault in the metrics.
             command(homing, "backend drain --cancel 127.61.0.11");
         }

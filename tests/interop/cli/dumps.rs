@@ -55,10 +55,10 @@ fn a_restore_brings_back_what_a_dump_has(kind: DirectorKind) {
     }
     let expected = [
         format!("up {first}"),
-        format!("update {tagged} from 70 to 0 vhosts"),
-        format!("add {fresh} with 0 vhosts and tag t2"),
+        format!("update {tagged} from weight 70 to 0"),
+        format!("add {fresh} with weight 0 and tag t2"),
         format!("down {fresh}"),
-        format!("update {fresh} from 0 to 20 vhosts"),
+        format!("update {fresh} from weight 0 to 20"),
         format!("remove {second}"),
     ];
     let before = backends(&stand);
@@ -112,7 +112,7 @@ fn what_cannot_be_restored_is_said(kind: DirectorKind) {
     // A ring may know backends with a higher weight than an administrator can give.
     let said = stand.fed(&["restore"], &one(&fresh, 5000, ""));
     assert!(said.out.starts_with("failed: add"), "{said:?}");
-    assert!(said.failed(75).contains("vhost count too large"));
+    assert!(said.failed(75).contains("weight too large"));
     let said = stand
         .fed(&["restore"], "doveadm director add 10.0.0.1")
         .failed(64);

@@ -116,7 +116,7 @@ fn refusals_have_the_exit_codes_of_doveadm(kind: DirectorKind) {
         (
             vec!["add", &first, "1001"],
             75,
-            "vhost count too large: at most 1000",
+            "weight too large: at most 1000",
         ),
         (
             vec!["add", "-t", "other", &tagged],

@@ -117,7 +117,15 @@ pub trait Checker: Proxy {
 
     /// Whether everybody can log in, in its words.
     fn everybody(&self) -> String {
-        admin::rows(&self.site().path("admin"), "HOMING-LOGINS")[0][1].clone()
+        let mut list = self
+            .site()
+            .admin_command(&["proxy", "list", "--local", "--json"]);
+        let output = list.output().expect("homing");
+        let tier: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
+        tier["proxies"][0]["summary"]
+            .as_str()
+            .expect("a summary")
+            .to_owned()
     }
 
     #[track_caller]

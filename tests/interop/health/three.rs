@@ -114,7 +114,7 @@ fn a_network_that_swallows_packets_is_seen_in_the_first_line() {
     });
     cut_off(&tier, 2, true);
     let began = now();
-    let silent = format!("2 of 3 directors heard: {} is silent", tier.proxy(2));
+    let silent = format!("2 of 3 proxies heard: {} is silent", tier.proxy(2));
     wait_until("the first line names it", PATIENCE, || {
         tier.proxies[..2]
             .iter()

@@ -113,7 +113,7 @@ fn the_first_line_is_right_in_each_situation() {
     // A proxy that hangs.
     hang(&others[0]);
     let silent = format!(
-        "2 of 3 directors heard: {}:9090 is silent",
+        "2 of 3 proxies heard: {}:9090 is silent",
         stage.site.address(2)
     );
     let took = says(&stage, &browser, &silent);
@@ -127,7 +127,7 @@ fn the_first_line_is_right_in_each_situation() {
     // One that has gone: another one has its place.
     others[1].stop();
     let gone = format!(
-        "2 of 3 directors heard: {}:9090 is silent",
+        "2 of 3 proxies heard: {}:9090 is silent",
         stage.site.address(3)
     );
     says(&stage, &browser, &gone);

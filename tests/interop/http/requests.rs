@@ -1,4 +1,4 @@
-//! Typed requests: bans, suspensions, `leave` and `join`. HTTP and both kinds of admin lines reach the same handlers.
+//! Typed requests: bans, suspensions, `leave` and `join`. HTTP and the admin socket reach the same handlers.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
@@ -69,19 +69,25 @@ fn every_interface_sees_the_bans_of_the_others() {
     let stage = Stage::with_mail(PORT);
     let put = stage.admin("PUT", "/api/v1/bans/192.0.2.9%2F24", r#"{"seconds": 600}"#);
     put.expect(200);
-    let lines = "HOMING-BAN\t198.51.100.7\t600\n\
-                 HOMING-REQUEST\t{\"Dance\":{}}\n\
-                 HOMING-REQUEST\t{\"AddBan\":{\"network\":\"2001:db8::/32\",\"seconds\":600}}\n\
-                 HOMING-BAN-LIST";
-    let said = admin_lines(&stage, lines);
-    let said: Vec<_> = said
-        .lines()
-        .filter_map(|it| it.split('\t').next())
-        .collect();
-    assert_eq!((said[0], said[2]), ("OK", r#"{"Ok":{"state":"done"}}"#));
-    assert!(said[1].contains(r#""kind":"invalid""#), "{said:?}");
+    let requests = [
+        json!({ "AddBan": { "network": "198.51.100.7", "seconds": 600 } }),
+        json!({ "Dance": {} }),
+        json!({ "AddBan": { "network": "2001:db8::/32", "seconds": 600 } }),
+        json!({ "ListBans": {} }),
+    ];
+    let lines = requests.map(|request| format!("HOMING-REQUEST\t{request}"));
+    let said = admin_lines(&stage, &lines.join("\n"));
+    let reply = |line| serde_json::from_str::<serde_json::Value>(line).expect(line);
+    let replies = Vec::from_iter(said.lines().map(reply));
+    let done = json!({ "Ok": { "state": "done" } });
+    assert_eq!((&replies[0], &replies[2]), (&done, &done));
+    assert_eq!(replies[1]["Err"]["kind"], "invalid");
+    let bans = replies[3]["Ok"]["items"].as_array().expect("a list");
     let networks = ["192.0.2.0/24", "198.51.100.7/32", "2001:db8::/32"];
-    assert_eq!(said[3..6], networks);
+    assert_eq!(
+        Vec::from_iter(bans.iter().map(|ban| ban["network"].clone())),
+        networks
+    );
 
     let first = stage.get("/api/v1/bans?limit=2");
     assert_eq!(first["items"].as_array().map(Vec::len), Some(2));

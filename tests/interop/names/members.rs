@@ -181,7 +181,7 @@ fn two_proxies_that_swap_their_addresses_notice_the_stale_answers() {
     let [second, third] = [tier.start(2, 13), tier.start(3, 12)];
     first.wait_log("leads to director");
     wait_until("a proxy to dial itself", || {
-        (second.log() + &third.log()).contains("leads to this director itself")
+        (second.log() + &third.log()).contains("leads to this proxy itself")
     });
     tier.dns.serve(&zone(&[(1, 11), (2, 13), (3, 12)]));
     wait_for_ring(&[&first, &second, &third]);

@@ -261,11 +261,8 @@ fn a_proxy_stops_serving_only_while_an_authenticated_majority_refuses_it() {
     assert!(has_metric(&third, "homing_ring_excluded 1"));
     assert!(has_metric(&third, "homing_ring_directors_refusing 2"));
     let status = said(&third, "status");
-    assert!(
-        status.contains("a majority refuses this director"),
-        "{status}"
-    );
-    third.wait_log("refused this director");
+    assert!(status.contains("a majority refuses this proxy"), "{status}");
+    third.wait_log("refused this proxy");
 
     wait_ready(&mutual);
     assert!(log_in(&mutual, "ben").is_some());

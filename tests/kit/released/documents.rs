@@ -166,39 +166,31 @@ pub fn metrics(text: &str) -> Facts {
     facts
 }
 
-/// Settings with their defaults, and the keys of tables.
-pub fn settings(reference: &str) -> Facts {
+/// Settings with their defaults, and the keys of tables, from the page that `homing config explain` prints.
+pub fn settings(page: &str) -> Facts {
     let mut facts = Facts::default();
-    let mut table = "";
-    for line in reference.lines() {
-        if let Some(heading) = line.strip_prefix("## ") {
-            table = match heading {
-                "Listeners" => "[[listener]] ",
-                "Health checks" => "[[health_check]] ",
-                "Tags" => "[[tag]] ",
-                "Types" => continue,
-                other => panic!("what is {other:?}?"),
-            };
-        }
-        let cells: Vec<_> = line.split('|').map(str::trim).collect();
-        let Some(name) = cells.get(1).and_then(|it| it.strip_prefix('`')) else {
-            continue;
+    for entry in page.split("\n### `").skip(1) {
+        let (name, text) = entry.split_once('`').expect("a name");
+        let between = |start: &str, end: &str| Some(text.split_once(start)?.1.split_once(end)?.0);
+        let subject = match name.split_once('.') {
+            Some((table, key)) => format!("[[{table}]] {key}"),
+            None => name.to_owned(),
         };
-        let subject = format!("{table}{}", name.trim_end_matches('`'));
-        facts.add(&subject, "is a setting");
-        if table.is_empty() {
-            facts.add(
-                &subject,
-                format!("is {} by default", cells[3].replace('`', "")),
-            );
-            if cells[5] == "live" {
-                facts.add(&subject, "changes at a reload");
+        let other_name = between("Its other name is `", "`");
+        for subject in other_name.into_iter().chain([&*subject]) {
+            facts.add(subject, "is a setting");
+            if let Some(default) = between("\nDefault: ", ". Accepts ") {
+                facts.add(
+                    subject,
+                    format!("is {} by default", default.replace('`', "")),
+                );
             }
-        }
-        if cells.last().is_some_and(|it| it.contains("Required."))
-            || cells[cells.len() - 2].contains("Required.")
-        {
-            facts.add(&subject, "needs to be given");
+            if text.contains("A reload applies it") {
+                facts.add(subject, "changes at a reload");
+            }
+            if text.contains("Required.") {
+                facts.add(subject, "needs to be given");
+            }
         }
     }
     facts

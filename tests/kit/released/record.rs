@@ -93,13 +93,6 @@ impl Release {
         }
     }
 
-    /// The commands that it has recorded, such as `homing ring status`. One that is being recorded has none yet.
-    pub fn commands(&self) -> BTreeSet<String> {
-        let command = |line: String| Some(line.strip_suffix(": is a command")?.to_owned());
-        let recorded = self.lines_if_recorded("commands.txt");
-        recorded.into_iter().filter_map(command).collect()
-    }
-
     /// Holds the facts of today's program against those of the release, or records them.
     #[track_caller]
     pub fn hold(&self, topic: &str, today: &Facts) {

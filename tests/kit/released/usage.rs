@@ -1,6 +1,5 @@
 //! Commands, arguments and options of a program, read from its help.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -16,15 +15,15 @@ pub fn of(program: &Path, name: &str) -> Facts {
     facts
 }
 
-/// Adds the facts of each of `commands` that the program has, though its help does not list it.
-pub fn add_unlisted(program: &Path, commands: &BTreeSet<String>, facts: &mut Facts) {
+/// Adds the facts of `commands`, which the program has though its help does not list them.
+pub fn add_unlisted<'c>(
+    program: &Path,
+    name: &str,
+    commands: impl Iterator<Item = &'c str>,
+    facts: &mut Facts,
+) {
     for command in commands {
-        let words = Vec::from_iter(command.split(' ').map(str::to_owned));
-        if let [_, first] = &words[..]
-            && takes(program, &[first])
-        {
-            describe(program, &words, facts);
-        }
+        describe(program, &[name.to_owned(), command.to_owned()], facts);
     }
 }
 

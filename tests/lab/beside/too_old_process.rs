@@ -24,7 +24,13 @@ fn an_upgrade_that_skips_the_release_is_refused_and_one_by_way_of_it_keeps_the_s
             status == 75 && errors.contains("go by way of 1.4.0, or restart"),
             "{running}: {status}: {errors}"
         );
-        line.hear("STATUS=upgrade given up: ");
+        // Today's command line asks nothing of such a daemon, but the package's script sends it the signal.
+        let why = if running == too_old {
+            line.upgrade_in_vain()
+        } else {
+            line.hear("STATUS=upgrade given up: ")
+        };
+        assert!(why.contains("go by way of 1.4.0, or restart"), "{why}");
         sessions.extend(log_in_twice(&tier, 0));
         assert_alive(&mut sessions);
 

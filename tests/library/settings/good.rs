@@ -8,7 +8,7 @@ use homing::settings::mail::serves_only_mail;
 use homing::settings::table::{LISTENER_KEYS, Reload, TABLE};
 use homing::settings::{
     Config, FlushUri, HandedSocket, ListenAddress, ListenerKind, Loaded, Sockets, diff, load_with,
-    parse, reference,
+    manual_page, parse,
 };
 
 use super::support::Lab;
@@ -438,9 +438,9 @@ fn every_warning() {
 
 #[test]
 fn the_reference_has_every_setting() {
-    let text = reference();
+    let text = manual_page();
     for spec in TABLE.iter() {
-        assert!(text.contains(&format!("| `{}` | {} |", spec.name, spec.kind.name())));
+        assert!(text.contains(&format!("### `{}`", spec.preferred_name)));
         assert!(
             spec.about.ends_with('.') || spec.about.ends_with(":."),
             "{}",
@@ -448,7 +448,7 @@ fn the_reference_has_every_setting() {
         );
     }
     for key in LISTENER_KEYS.iter() {
-        assert!(text.contains(&format!("| `{}` |", key.name)));
+        assert!(text.contains(&format!("### `listener.{}`", key.name)));
     }
     assert!(
         text.contains("| `director_user_expire` | time | `15 min` | at least 10 s | restart |")

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use homing::settings::table::{HEALTH_KEYS, Reload};
 use homing::settings::{
-    CheckTls, Config, HealthCheck, Loaded, Problem, Sockets, diff, parse, reference,
+    CheckTls, Config, HealthCheck, Loaded, Problem, Sockets, diff, manual_page, parse,
 };
 use homing_mail::health_check::Protocol;
 use homing_mail::sasl::Mechanism;
@@ -252,7 +252,7 @@ fn everything_can_be_set() {
     let keys = HEALTH_KEYS.len();
     assert_eq!(keys, 20, "the table above has them all");
     for key in HEALTH_KEYS.iter() {
-        assert!(reference().contains(&format!("| `{}` | {} |", key.name, key.accepts)));
+        assert!(manual_page().contains(&format!("### `health_check.{}`", key.name)));
     }
 }
 

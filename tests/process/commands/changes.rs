@@ -91,7 +91,13 @@ const EFFECTS: &[(&str, &str)] = &[
 ];
 
 /// The requests that change nothing, although they have no route with GET.
-const QUERIES: [&str; 4] = ["RingHomes", "ReadTrace", "FindTestSession", "PlanChange"];
+const QUERIES: [&str; 5] = [
+    "ListRing",
+    "RingHomes",
+    "ReadTrace",
+    "FindTestSession",
+    "PlanChange",
+];
 
 #[test]
 fn every_request_that_changes_something_has_one_row() {

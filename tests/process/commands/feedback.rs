@@ -24,7 +24,7 @@ fn a_kick_and_a_move_count_each_session_of_the_tier_once() {
         );
     }
     let (_, _, errors) = tier.run(0, &["backend", "disable", &tier.backend(home)]);
-    assert!(errors.contains("alone: the ring has 3 proxies"), "{errors}");
+    assert!(errors.contains("applies to all 3 proxies"), "{errors}");
 }
 
 #[test]

@@ -1,12 +1,16 @@
 //! `homing backend`, `user`, `proxy` and `config`, `reload` and `upgrade`. tests/interop/http/on_call has the questions about a
 //! whole tier.
 
+use std::io::{BufRead, BufReader, Write};
+use std::os::unix::net::UnixListener;
 use std::process::Command;
+use std::thread;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::process::rig::stage::{Stage, list, lone, order};
+use homing::wire::admin::GREETING;
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::homing::PROGRAM;
 use homing_kit::standalone::wait_until;
@@ -43,6 +47,79 @@ fn the_first_page_of_help_fits_30_lines() {
         assert_eq!(
             Vec::from_iter(commands.filter_map(|line| line.split_whitespace().next())).join(" "),
             "run check reload upgrade status top events demo backend user proxy config ban help"
+        );
+    }
+}
+
+#[test]
+fn a_removed_name_is_an_error_of_usage() {
+    for (line, word) in [
+        ("sessions", "sessions"),
+        ("suspend ann", "suspend"),
+        ("resume ann", "resume"),
+        ("migrate ann new", "migrate"),
+        ("health", "health"),
+        ("plan down 10.2.0.1", "plan"),
+        ("join", "join"),
+        ("example", "example"),
+        ("settings", "settings"),
+        ("import-dovecot -", "import-dovecot"),
+        ("ring certificates", "certificates"),
+        ("move --gentle 5 ann 10.2.0.1", "--gentle"),
+        ("kick --gentle 5 ann", "--gentle"),
+        ("flush --gentle 5 all", "--gentle"),
+        ("up --release 10.2.0.1", "--release"),
+        ("drain --rate 5 10.2.0.1", "--rate"),
+        ("drain --status", "--status"),
+    ] {
+        let (status, said) = without_proxy(&Vec::from_iter(line.split(' ')));
+        let error = said.lines().next().unwrap_or_default();
+        assert!(
+            status == 64 && error.starts_with("error: un") && error.contains(&format!("'{word}'")),
+            "{line}: {status}: {said}"
+        );
+    }
+}
+
+/// Answers every command with an empty list, as a daemon that announces no features. Returns the commands.
+fn answer_without_features(listener: &UnixListener) -> Vec<String> {
+    let (mut stream, _) = listener.accept().unwrap();
+    stream.write_all(GREETING).unwrap();
+    let mut commands = Vec::new();
+    let lines = BufReader::new(stream.try_clone().unwrap()).lines();
+    for line in lines.skip(1).take(10) {
+        commands.push(line.unwrap());
+        stream.write_all(b"\n").unwrap();
+    }
+    commands
+}
+
+#[test]
+fn a_daemon_without_features_gets_only_the_commands_of_dovecot() {
+    let directory = tempfile::tempdir().unwrap();
+    let socket = directory.path().join("admin");
+    let listener = UnixListener::bind(&socket).unwrap();
+    for (line, expected) in [
+        ("status", 0),
+        ("ring status", 0),
+        ("upgrade", 75),
+        ("backend health", 75),
+        ("backend drain 10.2.0.1", 75),
+        ("user suspend ann", 75),
+        ("ban 192.0.2.7 --for 60", 75),
+    ] {
+        let listener = listener.try_clone().unwrap();
+        let daemon = thread::spawn(move || answer_without_features(&listener));
+        let words = line.split(' ').chain(["-a", socket.to_str().unwrap()]);
+        let (status, said) = without_proxy(&Vec::from_iter(words));
+        assert_eq!(status, expected, "{line}: {said}");
+        let is_named = said.contains("Dovecot's director, or a Homing before 1.4");
+        assert_eq!(is_named, expected != 0, "{line}: {said}");
+        let commands = daemon.join().unwrap();
+        let is_dovecots = |command: &String| !command.starts_with("HOMING-");
+        assert!(
+            !commands.is_empty() && commands.iter().all(is_dovecots),
+            "{commands:?}"
         );
     }
 }

@@ -169,13 +169,9 @@ pub(crate) fn judge(backend: BackendId, answer: &Response, unknown: Code) -> Res
         Response::OK => return Ok(()),
         Response::Status(Reply::NotFound) => (unknown, UNKNOWN.to_owned()),
         Response::Status(Reply::SyncTimedOut) => (Code::Temporary, format!("{text}: {UNSYNCED}")),
-        Response::Status(Reply::WeightTooHigh) => (
-            Code::Temporary,
-            format!(
-                "{}: at most 1000",
-                output::wording().pick(&text, "weight too large")
-            ),
-        ),
+        Response::Status(Reply::WeightTooHigh) => {
+            (Code::Temporary, "weight too large: at most 1000".to_owned())
+        }
         Response::Status(Reply::TagCannotChange) => (
             Code::Temporary,
             format!("{text}: remove it first, then add it with the other tag"),

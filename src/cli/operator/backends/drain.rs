@@ -45,41 +45,25 @@ struct Shown<'a> {
     unconfirmed_proxies: Option<&'a [String]>,
 }
 
-/// `homing drain`: begins, ends, shows or waits for drains.
+/// `homing drain --by`.
 pub(crate) fn run(args: &DrainArgs) -> Done {
-    let common = &args.common;
-    let target = args.host.as_ref().map(Target::from);
-    if args.status {
-        let targets = target
-            .map(|target| backends_of(common, &target))
-            .transpose()?;
-        let (drains, backends) = look(&mut connect_to_homing(common)?)?;
-        let all = Vec::from_iter(drains.iter().map(|drain| drain.backend));
-        let rows = documents(&targets.unwrap_or(all), &drains, &backends);
-        show(common, &rows, None)?;
-        return Ok(Outcome::default());
-    }
-    let target = target.unwrap_or(Target::Range(Vec::new()));
-    let graceful = args.graceful;
-    match Pace::of(args.rate, graceful).or(args.by.map(Pace::Within)) {
-        Some(pace) => {
-            let order = DrainOrder {
-                pace,
-                graceful,
-                is_paced: true,
-                waits: args.wait,
-            };
-            begin(common, &target, &order)
-        }
-        None if args.cancel => cancel(common, &target),
-        None if args.wait => {
-            let targets = backends_of(common, &target)?;
-            wait(connect_to_homing(common)?, common, &targets)
-        }
-        None => Err(Failure::usage(
-            "say how fast: --rate N users a second, --by HH:MM or --gentle TIME; or --wait, --cancel or --status",
-        )),
-    }
+    let order = DrainOrder {
+        pace: Pace::Within(args.by.get().into()),
+        graceful: None,
+        is_paced: true,
+        waits: args.wait,
+    };
+    begin(
+        &args.backend.common,
+        &Target::from(&args.backend.host),
+        &order,
+    )
+}
+
+/// Waits for drains that have begun.
+pub(crate) fn wait_only(common: &AdminOptions, target: &Target<'_>) -> Done {
+    let targets = backends_of(common, target)?;
+    wait(connect_to_homing(common)?, common, &targets)
 }
 
 /// Only a name needs the proxy.
@@ -99,11 +83,11 @@ pub(crate) struct DrainOrder {
 }
 
 impl DrainOrder {
-    fn change(&self, paced: bool, deferred: bool) -> BackendChange {
+    fn change(&self, deferred: bool) -> BackendChange {
         BackendChange::Drain {
             pace: self.pace,
             graceful: self.graceful,
-            paced,
+            paced: self.is_paced,
             deferred,
         }
     }
@@ -133,23 +117,16 @@ impl DrainOrder {
 pub(crate) fn begin(common: &AdminOptions, target: &Target<'_>, order: &DrainOrder) -> Done {
     let mut targets = backends_of(common, target)?;
     let mut client = connect_to_homing(common)?;
-    let paces = client.features()?.paces;
-    if !paces && matches!(target, Target::Range(_)) {
-        return Err(Failure::temporary(
-            "this proxy is older, and would move users within the range: upgrade it, or drain one backend at a time",
-        ));
-    }
-    if paces && let Some(planned) = order.planned(&targets, &client.hosts()?) {
+    if let Some(planned) = order.planned(&targets, &client.hosts()?) {
         planned.warn_if_late(&targets, &mut client)?;
     }
-    let paced = order.is_paced && paces;
     let mut rejected = Outcome::default();
     // All lose their weight before the first user leaves, so that nobody moves from one to another.
     if matches!(target, Target::Range(_)) {
-        let prepared = Changes::make(&mut client, &targets, order.change(paced, true))?;
+        let prepared = Changes::make(&mut client, &targets, order.change(true))?;
         (targets, rejected) = (prepared.changed, prepared.outcome);
     }
-    let mut changes = Changes::make(&mut client, &targets, order.change(paced, false))?;
+    let mut changes = Changes::make(&mut client, &targets, order.change(false))?;
     if rejected.status() != 0 {
         changes.outcome = rejected;
     }

@@ -14,7 +14,6 @@ use crate::operator::display::sessions;
 use crate::operator::failure::{Code, Failure, Outcome};
 use crate::operator::{Done, connect};
 use homing_api::Response;
-use homing_api::in_service::with_stranded_users;
 use homing_api::operator::backends::BackendChange;
 use homing_api::operator::disable::DisableBackends;
 use homing_api::operator::drain::Pace;
@@ -57,7 +56,7 @@ fn plan_rate(
     let Some(within) = options.graceful else {
         return Ok(None);
     };
-    if !client.features()?.paces {
+    if !client.features()?.is_homing {
         return Ok(None);
     }
     // The flush itself reports an unknown backend.
@@ -82,11 +81,10 @@ pub(crate) fn disable(common: &AdminOptions, target: &Target<'_>) -> Done {
     let request = DisableBackends {
         backends: target.ids(|| client.hosts())?,
         verbose: common.reports_changes(),
-        flushes_ranges: client.features()?.flushes_ranges,
+        flushes_ranges: client.features()?.is_homing,
     };
     match client.run(&request)? {
         Ok(flushes) => {
-            warn_of_open(&request.backends, &flushes);
             let targets = request.backends.into_iter().map(Some);
             print(common, &mut client, targets.zip(flushes).collect())
         }
@@ -95,21 +93,6 @@ pub(crate) fn disable(common: &AdminOptions, target: &Target<'_>) -> Done {
             let changes = Changes::of(&request.backends, &BackendChange::Down, replies)?;
             Ok(changes.remark(common.verbose))
         }
-    }
-}
-
-/// Warns if a tag's last backend has kept its users. Only an older proxy with fencing calls that a success.
-fn warn_of_open(backends: &[BackendId], flushes: &[Flush]) {
-    let stranded = flushes.last().map(|last| with_stranded_users(&last.after));
-    let stranded = stranded.unwrap_or_default();
-    let is_open = |(backend, flush): &(&BackendId, &Flush)| {
-        flush.ended.reply == Response::OK && stranded.contains(*backend)
-    };
-    for (backend, _) in backends.iter().zip(flushes).filter(is_open) {
-        eprintln!(
-            "homing: warning: {backend} still has users, who can log in there: an older Homing keeps the users of a \
-             tag's last backend. Repeat the command at an upgraded proxy"
-        );
     }
 }
 

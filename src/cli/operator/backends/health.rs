@@ -105,10 +105,7 @@ fn truncated_cells(rows: &[HealthRow], rendered: &str) -> Vec<(&'static str, Str
 /// Who has taken a backend up or down by hand. It stands below the table: a name and its place are long.
 fn by_hand(row: &HealthRow) -> Option<String> {
     let logged = LoggedCommand::decode(row.order.as_ref()?);
-    let command = match is_for_people() {
-        true => command_line(&logged),
-        false => logged.to_string(),
-    };
+    let command = command_line(&logged);
     let by = row.ordered_by.as_ref()?;
     let at = output::time(row.ordered_at?);
     let line = format!("{}: {command} {at} by {by}", row.backend);

@@ -29,7 +29,7 @@ impl PlannedMoves {
         drained: &[BackendId],
         client: &mut Client,
     ) -> Result<(), Failure> {
-        if self.users == 0 || !client.features()?.paces {
+        if self.users == 0 {
             return Ok(());
         }
         let (drains, backends) = (
@@ -61,7 +61,7 @@ impl PlannedMoves {
             None if rates.paced == rates.limited => (
                 rates.limited,
                 "The limit on parallel moves holds if director_max_parallel_moves or a flush script is set, behind \
-                 Dovecot's login processes, during a failover, and beside a proxy that is older or missing",
+                 Dovecot's login processes, during a failover, and beside Dovecot's director or a missing proxy",
             ),
             None if self.is_paced => (rates.paced, "Give more time, or fewer backends"),
             None => (rates.limited, "With --within it moves them faster"),

@@ -1,11 +1,11 @@
-//! The command `plan`: what a change of backends would move.
+//! `--dry-run`: what a change of backends would move.
 
 use crate::operator::connection::backends::{Target, ids_of, name_to_add};
 use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table, lossy};
 use crate::operator::failure::{Code, Failure, Outcome};
-use crate::operator::options::args::{AddArgs, PlanCommand};
+use crate::operator::options::args::AddArgs;
 use crate::operator::{Done, connect};
 use homing_api::operator::plan::{PlanChange, PlannedChange};
 use homing_api::plan::{Change, Flow, Plan, PlanError};
@@ -13,21 +13,6 @@ use homing_core::words::counted;
 use homing_wire::admin::MAX_WEIGHT;
 use homing_wire::identity::BackendId;
 use homing_wire::name_text::Named;
-
-/// Plans one of the changes.
-pub(crate) fn run(command: &PlanCommand) -> Done {
-    match command {
-        PlanCommand::Add(args) => show_add(args),
-        PlanCommand::Update(args) => show(
-            &args.common,
-            &Target::from(&args.host),
-            &Change::Update(args.weight),
-        ),
-        PlanCommand::Up(args) => show(&args.common, &Target::from(&args.host), &Change::Up),
-        PlanCommand::Down(args) => show(&args.common, &Target::from(&args.host), &Change::Down),
-        PlanCommand::Remove(args) => show(&args.common, &Target::from(&args.host), &Change::Remove),
-    }
-}
 
 /// Says what a new backend would move.
 pub(crate) fn show_add(args: &AddArgs) -> Done {
@@ -66,10 +51,9 @@ pub(crate) fn show(common: &AdminOptions, target: &Target<'_>, change: &Change) 
         output::json(&document)?;
     } else {
         let room = output::terminal().map(|room| if common.wide { usize::MAX } else { room });
-        let weight = document.weight.map(|it| match room {
-            Some(_) => format!(" with weight {it}"),
-            None => format!(" with {it} vhosts"),
-        });
+        let weight = document
+            .weight
+            .map(|weight| format!(" with weight {weight}"));
         let names = document.addresses.join(" ");
         let title = format!("{} {names}{}", document.change, weight.unwrap_or_default());
         output::print(&text(&title, &document.plan, room))?;

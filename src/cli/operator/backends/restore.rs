@@ -83,10 +83,7 @@ fn tell(restored: &RestoredStep, args: &RestoreArgs, outcome: &mut Outcome) -> R
         before = "failed: ";
     }
     if !args.common.json && is_possible {
-        output::print(&match output::terminal() {
-            Some(_) => format!("{before}{step:#}\n"),
-            None => format!("{before}{step}\n"),
-        })?;
+        output::print(&format!("{before}{step}\n"))?;
     }
     Ok(())
 }

@@ -51,7 +51,7 @@ pub(crate) fn run(args: &StatusArgs, only: Option<BackendId>) -> Done {
     let verdict = verdict.as_ref();
     let is_overview = only.is_none() && !args.common.json;
     if is_overview {
-        logins::tell(&mut client, verdict, args.common.wide)?;
+        logins::tell(verdict, args.common.wide)?;
         status_notes::tell(&mut client, &all)?;
     }
     // The ids of names are in no useful order.
@@ -69,7 +69,7 @@ pub(crate) fn run(args: &StatusArgs, only: Option<BackendId>) -> Done {
     output::list(args.common.json, &rows, || {
         table(args, &backends, &shares, &takers, verdict)
     })?;
-    logins::warn_of_hidden_faults(&mut client, verdict);
+    logins::warn_of_hidden_faults(verdict);
     if !args.common.json {
         warn_of_failing_checks(&mut client, &backends);
     }

@@ -15,20 +15,15 @@ use homing_wire::identity::BackendId;
 pub(crate) enum Afterwards {
     /// The operator: health checks change nothing.
     Hold,
-    /// The health checks. The command fails at Dovecot's director, which has none.
-    Release,
     /// The health checks, if the daemon has any.
-    ReleaseIfChecked,
+    Release,
 }
 
 /// Puts backends into service, and says what still keeps users away or health out.
 pub(crate) fn up(common: &AdminOptions, target: &Target<'_>, afterwards: Afterwards) -> Done {
     let mut client = connect(common)?;
-    if matches!(afterwards, Afterwards::Release) {
-        client.must_be_homing("checks backends", ": leave --release out")?;
-    }
     let is_homing = client.features()?.is_homing;
-    let release = is_homing && !matches!(afterwards, Afterwards::Hold);
+    let release = is_homing && matches!(afterwards, Afterwards::Release);
     let backends = target.ids(|| client.hosts())?;
     let changes = Changes::make(&mut client, &backends, BackendChange::Up { release })?;
     if is_homing {

@@ -11,12 +11,10 @@ use std::time::Duration;
 
 use socket2::Socket;
 
-use super::legacy;
 use super::place::Place;
 use crate::invocation;
 use crate::operator::display::output;
 use crate::operator::failure::Failure;
-use crate::print::is_for_people;
 use homing_api::Session;
 use homing_api::command_line::{ReportInvocation, ReportLoginUid};
 use homing_api::features::{CLIENT_GREETING, Features};
@@ -25,8 +23,8 @@ use homing_api::operator::conversation::{block_on, graceful_wait};
 use homing_api::operator::progress::{Progress, Resumed};
 use homing_api::operator::restore::RestoredStep;
 use homing_api::operator::{Conversation, Operation};
-use homing_api::released;
-use homing_api::requests::{ApiError, TypedRequest};
+use homing_api::request_line;
+use homing_api::requests::{ApiError, ApiRequest, TypedRequest};
 use homing_api::response::{ReadError, Response, Row};
 use homing_core::Mono;
 use homing_os::{clock, known_names};
@@ -49,7 +47,8 @@ pub(crate) struct Client {
     stream: BufReader<Socket>,
     place: Place,
     names: NamesState,
-    features: FeaturesState,
+    /// `None`: no reply has come yet. Only that shows whether a daemon announces its features.
+    features: Option<Features>,
     reply_limit: Duration,
     caveat: Option<String>,
     /// This process's command line, until the proxy has been told.
@@ -57,14 +56,6 @@ pub(crate) struct Client {
     /// More connections to the same proxy, for batches that are sent from here.
     siblings: Vec<Client>,
     restored_to: Option<SyncSender<RestoredStep>>,
-}
-
-/// A current daemon announces its features before its first reply. Only that reply shows that a daemon does not.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum FeaturesState {
-    AwaitingReply,
-    Unannounced,
-    Known(Features),
 }
 
 /// Whether the proxy was asked for the names behind ids. One that sends no id is never asked.
@@ -83,7 +74,7 @@ impl Client {
             stream: BufReader::with_capacity(1 << 16, stream),
             place,
             names: NamesState::Unneeded,
-            features: FeaturesState::AwaitingReply,
+            features: None,
             reply_limit: REPLY_LIMIT,
             caveat: None,
             unreported: invocation::own(),
@@ -135,10 +126,9 @@ impl Client {
         let json = serde_json::json!(operation.clone().into()).to_string();
         let request = Command::Request((&json).into());
         self.report_invocation()?;
-        let features = self.known_features()?.unwrap_or_default();
         let line = request.line();
-        let limit = Session::line_limit_at(&line, &features);
-        if !features.runs_operations || line.len() >= limit {
+        let features = self.features()?;
+        if !features.is_homing || line.len() >= Session::line_limit_at(&line, &features) {
             return block_on(operation.run(self));
         }
         self.say(&request)?;
@@ -191,12 +181,12 @@ impl Client {
         &mut self,
         request: R,
     ) -> Result<Result<R::Reply, ApiError>, Failure> {
-        let request = request.into();
-        let command = legacy::command_for(self, &request)?;
+        let request: ApiRequest = request.into();
         if request.is_change() {
             self.report_invocation()?;
         }
-        released::typed(self.request(&command)?).map_err(|error| self.unexpected(&error))
+        request_line::typed(self.request(&request.command())?)
+            .map_err(|error| self.unexpected(&error))
     }
 
     /// Lets events show the changes of this connection as the operator has typed them, and with the operator's name.
@@ -204,12 +194,12 @@ impl Client {
         let Some(invocation) = self.unreported.take().cloned() else {
             return Ok(());
         };
-        let features = self.known_features()?.unwrap_or_default();
-        let login_uid = invocation::login_uid().filter(|_| features.reads_login_uids);
+        if !self.features()?.is_homing {
+            return Ok(());
+        }
         let reports = [
-            login_uid.map(|uid| serde_json::json!(ReportLoginUid { uid })),
-            (features.reads_invocations)
-                .then(|| serde_json::json!(ReportInvocation { invocation })),
+            invocation::login_uid().map(|uid| serde_json::json!(ReportLoginUid { uid })),
+            Some(serde_json::json!(ReportInvocation { invocation })),
         ];
         for report in reports.into_iter().flatten() {
             self.request(&Command::Request((&report.to_string()).into()))?;
@@ -234,24 +224,22 @@ impl Client {
 
     /// What the daemon may be asked, as of the start of the connection.
     pub(crate) fn features(&mut self) -> Result<Features, Failure> {
-        if let Some(features) = self.known_features()? {
-            return Ok(features);
-        }
-        let features = legacy::features(self)?;
-        self.features = FeaturesState::Known(features);
-        Ok(features)
-    }
-
-    /// `None`: the daemon announces no features, and has not been asked for them.
-    fn known_features(&mut self) -> Result<Option<Features>, Failure> {
-        if self.features == FeaturesState::AwaitingReply {
+        if self.features.is_none() {
             // Any reply will do. The list of backends would count all users.
             self.request(&Command::DirectorList { tls: false })?;
         }
-        Ok(match self.features {
-            FeaturesState::Known(features) => Some(features),
-            _ => None,
-        })
+        Ok(self.features.unwrap_or_default())
+    }
+
+    /// Fails at Dovecot's director. `does`: what only Homing does. `instead`: the remedy, which ends the sentence.
+    pub(crate) fn must_be_homing(&mut self, does: &str, instead: &str) -> Result<(), Failure> {
+        if self.features()?.is_homing {
+            return Ok(());
+        }
+        Err(Failure::temporary(format!(
+            "{}: only a Homing {does}, and this is Dovecot's director, or a Homing before 1.4{instead}",
+            self.place
+        )))
     }
 
     /// Sets the timeout for the reply to a command, and tells the operator if that waits for sessions.
@@ -261,13 +249,7 @@ impl Client {
                 "sees whether sessions are quiet",
                 ": end them at once, with --now or without a time",
             )?;
-            let limit = match is_for_people() {
-                true => exact_duration(seconds),
-                false => format!(
-                    "until {}",
-                    output::time(clock::real().0 + u64::from(seconds))
-                ),
-            };
+            let limit = exact_duration(seconds);
             eprintln!(
                 "waiting until the sessions are idle, {limit} at most; the command goes on if this is interrupted"
             );
@@ -282,10 +264,10 @@ impl Client {
     /// The next line of the reply to `command`, of at most `most` bytes.
     fn reply_line(&mut self, command: &Command, most: u64) -> Result<Vec<u8>, Failure> {
         let mut line = self.line(most)?;
-        if self.features == FeaturesState::AwaitingReply {
-            self.features = FeaturesState::Unannounced;
-            if let Some(features) = line.as_deref().and_then(Features::read) {
-                self.features = FeaturesState::Known(features);
+        if self.features.is_none() {
+            let announced = line.as_deref().and_then(Features::read);
+            self.features = Some(announced.unwrap_or_default());
+            if announced.is_some() {
                 line = self.line(most)?;
             }
         }
@@ -381,16 +363,11 @@ impl Client {
             _ => MAX_ROW,
         };
         let next_line = || self.reply_line(command, most);
-        let mut response = Response::read(command, next_line).map_err(|error| match error {
+        let response = Response::read(command, next_line).map_err(|error| match error {
             ReadError::Connection(failure) => failure,
             other => self.unexpected(&other),
         })?;
         self.learn_names();
-        let is_current =
-            matches!(self.features, FeaturesState::Known(features) if features.runs_operations);
-        if self.names == NamesState::Asked && !is_current {
-            legacy::decode_texts(&mut response);
-        }
         Ok(response)
     }
 }
@@ -399,10 +376,9 @@ impl Conversation for Client {
     type Fault = Failure;
 
     async fn ask(&mut self, command: &Command) -> Result<Response, Failure> {
-        // A daemon without typed requests would log an error, and hang up.
-        if matches!(command, Command::Request(_)) && !self.features()?.reads_requests {
-            let what = "only a Homing of this version or later knows this command";
-            return Err(Failure::temporary(format!("{}: {what}", self.place)));
+        // Dovecot's director would log an error, and hang up.
+        if matches!(command, Command::Request(_)) {
+            self.must_be_homing("knows this command", "")?;
         }
         self.say(command)?;
         self.reply(command)

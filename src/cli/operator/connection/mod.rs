@@ -7,11 +7,9 @@
 //! | `place` | where proxies and backends are that an operator names |
 //! | `backends` | which backends an argument means |
 //! | `client` | one connection |
-//! | `legacy` | Dovecot's director and older releases; frozen |
 
 pub(super) mod backends;
 pub(super) mod client;
-pub(crate) mod legacy;
 pub(super) mod place;
 mod search;
 pub(super) mod source;

@@ -45,9 +45,9 @@ pub(super) fn connect_to_guessed(file: &Path, tried: &[Place]) -> Option<Client>
         })
 }
 
-/// The file that the daemon runs from. `None`: an older Homing, or Dovecot's director.
+/// The file that the daemon runs from. `None`: Dovecot's director.
 fn config_file(client: &mut Client) -> Result<Option<String>, Failure> {
-    if !client.features()?.reads_requests {
+    if !client.features()?.is_homing {
         return Ok(None);
     }
     let process = client.call(ShowProcess {})?.ok();

@@ -12,7 +12,6 @@ use homing_api::requests::HashUser;
 use homing_mail::name::{Rules, hashed};
 
 use super::client::Client;
-use super::legacy;
 use super::place::Place;
 use super::search;
 use crate::operator::failure::{Code, Failure};
@@ -22,7 +21,6 @@ use homing_proxy as proxy;
 use homing_settings::mail::{serves_mail, serves_only_mail};
 use homing_settings::network::SystemNetwork;
 use homing_settings::{self as settings, Clients, Config, ListenerKind, Problem, Sockets};
-use homing_wire::admin::User;
 
 /// Dovecot's default path of the admin socket.
 const DEFAULT_SOCKET: &str = "/run/dovecot/director-admin";
@@ -93,7 +91,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Hashes names as the options of an older spelling say.
+    /// Hashes names as `--username-hash` says.
     pub(crate) fn hashing(mut self, args: &'a HashArgs) -> Source<'a> {
         self.username_hash = args.username_hash.as_deref();
         self
@@ -297,13 +295,7 @@ impl<'a> Source<'a> {
 
 /// `None`: the daemon cannot tell.
 fn hash_in_force(client: &mut Client, name: &str) -> Result<Option<u32>, Failure> {
-    // All releases answer a lookup, but take digits for a hash.
-    if name.parse::<u32>().is_err() {
-        let facts = legacy::facts(client, User::Name(name.into()))?;
-        let hash = facts.iter().find(|(fact, _)| fact == "hash");
-        return Ok(hash.and_then(|(_, value)| value.parse().ok()));
-    }
-    if !client.features()?.reads_requests {
+    if !client.features()?.is_homing {
         return Ok(None);
     }
     let reply = client.call(HashUser {

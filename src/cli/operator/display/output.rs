@@ -12,8 +12,7 @@ pub(crate) use super::table::{Table, safe};
 use crate::operator::failure::Failure;
 use crate::print::is_for_people;
 pub(crate) use homing_api::documents::lossy;
-use homing_api::ring_report::worded_proxy;
-use homing_core::wording::Wording;
+use homing_api::ring_report::shown_proxy;
 use homing_wire::name_text::Named;
 
 /// The width of a terminal that reports no size, such as a serial console.
@@ -66,7 +65,11 @@ pub(crate) fn tag(name: &str) -> &str {
 
 /// A proxy of a ring report, which people see under the name that the status gives it.
 pub(crate) fn proxy(name: &str) -> &str {
-    worded_proxy(name, wording())
+    if is_for_people() {
+        shown_proxy(name)
+    } else {
+        name
+    }
 }
 
 /// A paragraph in lines that fit a terminal, all but the first behind `indent` blanks; as it is where there is none.
@@ -110,14 +113,6 @@ pub(crate) fn aligned(pairs: Vec<(&str, String)>, room: Option<usize>) -> String
         format!("{name:<0$} {value}\n", width + 1)
     };
     pairs.into_iter().map(line).collect()
-}
-
-/// Today's names on a terminal, and the released ones elsewhere.
-pub(crate) fn wording() -> Wording {
-    match is_for_people() {
-        true => Wording::Current,
-        false => Wording::Released,
-    }
 }
 
 /// A local time; 0 is `never`. People see the zone too.

@@ -5,7 +5,6 @@ use std::collections::{BTreeSet, HashSet};
 use super::output::safe;
 use crate::operator::connection::client::Client;
 use crate::operator::failure::{Code, Failure};
-use crate::print::is_for_people;
 use homing_api::operator::Ended;
 use homing_wire::admin::{Command, Misplaced, Peer};
 use homing_wire::identity::BackendId;
@@ -106,15 +105,9 @@ pub(crate) fn name_counted(client: &mut Client, ended: &Ended) {
             eprintln!("not counted: the sessions at {}", uncounted.join(", "));
         }
     } else if let (Some(_), Some(count)) = (ended.sessions_ended, proxies(client)) {
-        let place = client.place();
-        match is_for_people() {
-            true => eprintln!(
-                "Only this proxy's sessions are counted. The command applies to all {count} proxies."
-            ),
-            false => {
-                eprintln!("sessions are counted at {place} alone: the ring has {count} proxies")
-            }
-        }
+        eprintln!(
+            "Only this proxy's sessions are counted. The command applies to all {count} proxies."
+        );
     }
 }
 

@@ -107,11 +107,17 @@ pub(crate) struct BackendDrainArgs {
     /// Users to move per second from each backend [default: enough to move all in half of --within].
     #[arg(long, value_name = "N", value_parser = values::rate)]
     rate: Option<NonZeroU32>,
+    /// As --within, until this local time, such as 12:00. With --now it sets the rate at which nobody is left then.
+    #[arg(long, value_name = "HH:MM", conflicts_with_all = ["rate", "within"], value_parser = values::seconds_until)]
+    by: Option<NonZeroU32>,
     /// Wait until no user is left. The drain goes on if this is interrupted.
     #[arg(long)]
     wait: bool,
+    /// Only wait for a drain that has begun, and leave its pace as it is.
+    #[arg(long, conflicts_with_all = ["rate", "by", "within", "now", "dry_run", "wait", "cancel"])]
+    wait_only: bool,
     /// Cancel the drain, and restore the backend's weight.
-    #[arg(long, conflicts_with_all = ["rate", "within", "now", "dry_run", "wait"])]
+    #[arg(long, conflicts_with_all = ["rate", "by", "within", "now", "dry_run", "wait"])]
     cancel: bool,
 }
 
@@ -190,7 +196,7 @@ fn set_weight(args: &WeightArgs) -> Done {
 }
 
 fn begin_drain(args: &BackendDrainArgs) -> Done {
-    let (reserve, forced) = if args.cancel {
+    let (reserve, forced) = if args.cancel || args.wait_only {
         (Reserve::None, Reserve::None)
     } else {
         (Reserve::Floor, Reserve::OneBackend)
@@ -202,11 +208,16 @@ fn begin_drain(args: &BackendDrainArgs) -> Done {
     if args.cancel {
         return drain::cancel(common, &target);
     }
-    let graceful = args.pace.within();
+    if args.wait_only {
+        return drain::wait_only(common, &target);
+    }
+    let graceful = args.pace.within().map(|within| args.by.unwrap_or(within));
+    let by = args.by.map(|seconds| Pace::Within(seconds.get().into()));
+    let pace = Pace::of(args.rate, graceful).or(by);
     let order = DrainOrder {
-        pace: Pace::of(args.rate, graceful).unwrap_or(Pace::Rate(NonZeroU32::MAX)),
+        pace: pace.unwrap_or(Pace::Rate(NonZeroU32::MAX)),
         graceful,
-        is_paced: args.rate.is_some() || args.pace.has_within(),
+        is_paced: args.rate.is_some() || args.by.is_some() || args.pace.has_within(),
         waits: args.wait,
     };
     drain::begin(common, &target, &order)
@@ -231,7 +242,7 @@ fn enable(args: &EnableArgs) -> Done {
     match (args.planned.dry_run, args.hold) {
         (true, _) => plan_command::show(common, &target, &Change::Up),
         (false, true) => up::up(common, &target, Afterwards::Hold),
-        (false, false) => up::up(common, &target, Afterwards::ReleaseIfChecked),
+        (false, false) => up::up(common, &target, Afterwards::Release),
     }
 }
 

@@ -1,4 +1,4 @@
-//! The commands on the first page of help. One that has an older spelling makes the same request.
+//! The commands on the first page of help.
 //!
 //! | module | what |
 //! |---|---|

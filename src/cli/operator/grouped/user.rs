@@ -41,7 +41,7 @@ pub(crate) enum UserCommand {
     #[command(override_usage = home_records::USAGE)]
     Home(HomeArgs),
     /// Move users to another tag, with their mail.
-    #[command(override_usage = migrate::usage("homing user migrate"))]
+    #[command(override_usage = migrate::USAGE)]
     Migrate(Box<MigrateArgs>),
 }
 
@@ -132,7 +132,7 @@ fn sessions(args: UserSessionsArgs) -> Done {
         limit: None,
     };
     match local {
-        true => mail::of_proxies(&common, &[], &request),
+        true => mail::of_proxy(&common, &request),
         false => mail::of_ring(&common, request),
     }
 }

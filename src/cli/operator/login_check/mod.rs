@@ -217,7 +217,7 @@ fn warn_of_later_trouble(
     for remark in super::trust_remarks(settings, file) {
         output::print(&format!("{remark}\n"))?;
     }
-    for warning in status::warnings(&mut logins.admin)? {
+    for warning in status::warnings(&mut logins.admin) {
         output::print(&format!("warning: {}\n", output::safe(&warning)))?;
     }
     Ok(())

@@ -9,15 +9,12 @@ use super::values;
 use crate::operator::connection::source::{AdminOptions, HashArgs};
 use crate::operator::failure::Failure;
 use crate::operator::proxy::requests::RequestCommand;
-use crate::operator::users::migrate::MigrateArgs;
-use crate::operator::users::suspensions::{ResumeArgs, SuspendArgs};
-use homing_wire::identity::BackendId;
 
 /// Largest weight that can be said; the next number means "not given" in the protocol
 /// (docs/protocol/admin.md, commands). The proxy has its own limit, 1000.
 pub(crate) const MAX_SAID: i64 = 0xffff_fffe;
 
-/// The commands from before they were grouped. The first page of help lists only `ban`.
+/// The verbs of `doveadm director`, and the commands for special tasks. The first page of help lists only `ban`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum OperatorCommand {
     /// Show which users are on which backend.
@@ -30,9 +27,9 @@ pub(crate) enum OperatorCommand {
     /// Change the weight of a backend. With 0 it gets no new users.
     #[command(hide = true)]
     Update(UpdateArgs),
-    /// Put a backend back into service.
+    /// Put a backend back into service. Its health checks change nothing until `backend health release`.
     #[command(hide = true)]
-    Up(UpArgs),
+    Up(BackendArgs),
     /// Take a backend out of service for new users. Its users stay until they are flushed or expire.
     #[command(hide = true)]
     Down(BackendArgs),
@@ -45,28 +42,12 @@ pub(crate) enum OperatorCommand {
     /// End a user's sessions.
     #[command(hide = true)]
     Kick(KickArgs),
-    /// End a user's sessions, and let logins and deliveries fail temporarily until `resume`; or list the suspensions.
-    #[command(hide = true)]
-    Suspend(SuspendArgs),
-    /// Lift a user's suspension.
-    #[command(hide = true)]
-    Resume(ResumeArgs),
-    /// Move users to another tag, with their mail.
-    #[command(hide = true)]
-    #[command(override_usage = crate::operator::users::migrate::usage("homing migrate"))]
-    Migrate(MigrateArgs),
     /// Move the users of a backend to where the hash ring places them.
     #[command(hide = true)]
     Flush(FlushArgs),
-    /// Drain a backend: set its weight to 0, and move its users away gradually.
+    /// Drain a backend by a time of day, as `backend drain --now --by` does.
     #[command(hide = true)]
     Drain(DrainArgs),
-    /// Show the health checks of the backends; hold or release a backend; or overrule the fence command.
-    #[command(hide = true)]
-    Health(HealthArgs),
-    /// Show the sessions of mail clients at the proxy.
-    #[command(hide = true)]
-    Sessions(SessionsArgs),
     #[command(flatten)]
     Request(RequestCommand),
     /// Show the user map in force at this proxy; read its file again, or confirm a large change.
@@ -82,10 +63,6 @@ pub(crate) enum OperatorCommand {
     #[command(subcommand)]
     #[command(hide = true)]
     Ring(RingCommand),
-    /// Dry run: show which users a change of backends would move.
-    #[command(subcommand)]
-    #[command(hide = true)]
-    Plan(PlanCommand),
     /// Explain a user's backend, and show the user's failed logins.
     #[command(hide = true)]
     Why(WhyArgs),
@@ -199,26 +176,11 @@ pub(crate) struct BackendArgs {
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct UpArgs {
-    #[command(flatten)]
-    pub(crate) common: AdminOptions,
-    /// Leave it to its health checks. Otherwise they change nothing until `backend health release HOST`.
-    #[arg(long)]
-    pub(crate) release: bool,
-    /// Address, name:HOST, or a host name, which stands for its named backend or for all of its addresses.
-    pub(crate) host: String,
-}
-
-#[derive(Args, Debug)]
 pub(crate) struct MoveArgs {
     #[command(flatten)]
     pub(crate) common: AdminOptions,
     #[command(flatten)]
     pub(crate) hash: HashArgs,
-    /// Graceful: wait until the user's sessions are idle, for at most this time, such as "10 min" or 600. New logins
-    /// go to the old backend meanwhile.
-    #[arg(long = "gentle", value_name = "TIME", value_parser = values::seconds)]
-    pub(crate) graceful: Option<NonZeroU32>,
     /// Login name.
     pub(crate) user: String,
     /// The backend; of a name with several addresses the first.
@@ -232,9 +194,6 @@ pub(crate) struct KickArgs {
     /// USER is the value of this passdb field, not the login name.
     #[arg(short = 'f', long, value_name = "FIELD")]
     pub(crate) passdb_field: Option<String>,
-    /// Graceful: wait until the user's sessions are idle, for at most this time, such as "10 min" or 600.
-    #[arg(long = "gentle", value_name = "TIME", conflicts_with = "passdb_field", value_parser = values::seconds)]
-    pub(crate) graceful: Option<NonZeroU32>,
     /// Login name, exactly as the login processes know it.
     pub(crate) user: String,
 }
@@ -250,10 +209,6 @@ pub(crate) struct FlushArgs {
     /// Maximum number of concurrent moves [default: director_max_parallel_moves].
     #[arg(long, value_name = "N", conflicts_with = "force_flush", value_parser = values::parallel)]
     pub(crate) max_parallel: Option<NonZeroU32>,
-    /// Graceful: move each user when its sessions are idle, and the rest after this time, such as "10 min" or 600. New
-    /// logins go to the old backend meanwhile.
-    #[arg(long = "gentle", value_name = "TIME", conflicts_with = "force_flush", value_parser = values::seconds)]
-    pub(crate) graceful: Option<NonZeroU32>,
     /// Address, name:HOST, host name, or all.
     pub(crate) host: String,
 }
@@ -261,30 +216,13 @@ pub(crate) struct FlushArgs {
 #[derive(Args, Debug)]
 pub(crate) struct DrainArgs {
     #[command(flatten)]
-    pub(crate) common: AdminOptions,
-    /// Users to move per second; also changes the rate of a running drain.
-    #[arg(long, value_name = "N", value_parser = values::rate)]
-    pub(crate) rate: Option<NonZeroU32>,
+    pub(crate) backend: BackendArgs,
     /// Choose the rate so that nobody is left at this local time, such as 12:00; today, or tomorrow if that has passed.
-    #[arg(long, value_name = "HH:MM", conflicts_with = "rate", value_parser = values::seconds_until)]
-    pub(crate) by: Option<u64>,
-    /// Graceful: move each user when its sessions are idle, and the rest after this time, such as "2 hours" or 7200.
-    /// New logins of these users go to the old backend meanwhile. The default --rate would move all users in half of
-    /// the time.
-    #[arg(long = "gentle", value_name = "TIME", conflicts_with = "by", value_parser = values::seconds)]
-    pub(crate) graceful: Option<NonZeroU32>,
+    #[arg(long, value_name = "HH:MM", value_parser = values::seconds_until)]
+    pub(crate) by: NonZeroU32,
     /// Wait until no user is left. The drain goes on if this is interrupted.
     #[arg(long)]
     pub(crate) wait: bool,
-    /// Cancel the drain, and restore the backend's weight.
-    #[arg(long, conflicts_with_all = ["rate", "by", "graceful", "wait"])]
-    pub(crate) cancel: bool,
-    /// Show the drain of HOST, or all.
-    #[arg(long, conflicts_with_all = ["rate", "by", "graceful", "wait", "cancel"])]
-    pub(crate) status: bool,
-    /// Address, name:HOST, or a host name, which stands for its named backend or for all of its addresses.
-    #[arg(required_unless_present = "status")]
-    pub(crate) host: Option<String>,
 }
 
 #[derive(Args, Debug)]
@@ -305,43 +243,6 @@ pub(crate) enum HealthCommand {
     Release(BackendArgs),
     /// Move the users of a failed backend although its fence command has not succeeded. Stop the backend first.
     Overrule(BackendArgs),
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct SessionsArgs {
-    /// The proxy's admin socket, as of other commands. It may be given several times: each proxy knows its own sessions.
-    #[arg(short = 'a', long = "socket-path", value_name = "SOCKET")]
-    sockets: Vec<String>,
-    /// Configuration file of the proxy [default: /etc/homing/homing.toml, if there is one].
-    #[arg(short, long, value_name = "FILE")]
-    config: Option<PathBuf>,
-    /// Print JSON, for programs (docs/reference/commands.md).
-    #[arg(long)]
-    pub(crate) json: bool,
-    /// Show all columns on a terminal, also where lines wrap.
-    #[arg(long)]
-    pub(crate) wide: bool,
-    /// Only those of this mailbox, however its name is typed.
-    pub(crate) user: Option<String>,
-    /// Only those at this backend: an address, or the name of a named backend.
-    #[arg(long, value_name = "IP", value_parser = values::backend)]
-    pub(crate) backend: Option<BackendId>,
-    /// Ask all proxies of the ring, through this one.
-    #[arg(long)]
-    pub(crate) ring: bool,
-}
-
-impl SessionsArgs {
-    /// The options for the first proxy, and those for each further `-a`.
-    pub(crate) fn proxies(&self) -> (AdminOptions, Vec<AdminOptions>) {
-        let options = |socket: Option<&String>| AdminOptions {
-            json: self.json,
-            wide: self.wide,
-            ..AdminOptions::at(socket.cloned(), self.config.clone())
-        };
-        let others = self.sockets.iter().skip(1).map(Some).map(options);
-        (options(self.sockets.first()), others.collect())
-    }
 }
 
 #[derive(Args, Debug)]
@@ -367,20 +268,6 @@ pub(crate) enum RingCommand {
     Add(ProxyArgs),
     /// Remove a proxy from the ring.
     Remove(ProxyArgs),
-    /// Create or renew the TLS certificates of the ring. Needs no running proxy.
-    Certificates(CertificatesArgs),
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct CertificatesArgs {
-    /// How long new certificates last.
-    #[arg(long, value_name = "DAYS", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
-    pub(crate) days: u32,
-    /// Directory of the CA and all certificates; created if missing. Keep it: renewals need it.
-    pub(crate) dir: PathBuf,
-    /// Proxies that get a new certificate, by address or as name:HOST [default: those of DIR whose certificates end
-    /// within 30 days].
-    pub(crate) addresses: Vec<homing_cluster::ring_tls::Subject>,
 }
 
 #[derive(Args, Debug)]
@@ -393,20 +280,6 @@ pub(crate) struct ProxyArgs {
     /// there is].
     #[arg(value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) port: Option<u16>,
-}
-
-#[derive(Subcommand, Debug)]
-pub(crate) enum PlanCommand {
-    /// Plan `add`.
-    Add(AddArgs),
-    /// Plan `update`.
-    Update(UpdateArgs),
-    /// Plan `up`.
-    Up(UpArgs),
-    /// Plan `down`.
-    Down(BackendArgs),
-    /// Plan `remove`.
-    Remove(BackendArgs),
 }
 
 #[derive(Args, Debug)]

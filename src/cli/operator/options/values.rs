@@ -50,11 +50,12 @@ pub(crate) fn ban_seconds(text: &str) -> Result<u32, InvalidDuration> {
     }
 }
 
-/// The `--by` of a command line: a local time, as seconds from now.
-pub(crate) fn seconds_until(text: &str) -> Result<u64, TimeOfDayError> {
+/// The `--by` of a command line: a local time, as seconds from now, rounded up to 1.
+pub(crate) fn seconds_until(text: &str) -> Result<NonZeroU32, TimeOfDayError> {
     let time = jiff::civil::Time::strptime("%H:%M", text);
     let time = time.map_err(|_| TimeOfDayError::Syntax)?;
-    Ok(until(&jiff::Zoned::now(), time)?)
+    let seconds = u32::try_from(until(&jiff::Zoned::now(), time)?).unwrap_or(u32::MAX);
+    Ok(NonZeroU32::new(seconds).unwrap_or(NonZeroU32::MIN))
 }
 
 fn until(now: &jiff::Zoned, time: jiff::civil::Time) -> Result<u64, jiff::Error> {

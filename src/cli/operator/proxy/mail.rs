@@ -4,7 +4,6 @@ use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table};
 use crate::operator::display::sessions;
 use crate::operator::failure::{Failure, Outcome};
-use crate::operator::options::args::SessionsArgs;
 use crate::operator::ring::ring_report;
 use crate::operator::{Done, connect};
 use homing_api::documents::MailSession;
@@ -13,45 +12,11 @@ use homing_api::ring_report::{RingSession, UNLISTED_SESSIONS};
 use homing_core::ip_text::ip_text;
 use homing_wire::admin::{Command, MailSessionRow};
 
-/// `homing sessions`.
-pub(crate) fn run(args: &SessionsArgs) -> Done {
-    let (first, others) = args.proxies();
-    let request = RingSessions {
-        user: args.user.clone(),
-        backend: args.backend,
-        limit: None,
-    };
-    match args.ring {
-        false => of_proxies(&first, &others, &request),
-        true if others.is_empty() => of_ring(&first, request),
-        true => Err(Failure::usage(
-            "--ring asks all proxies through one: give -a only once",
-        )),
-    }
-}
-
-/// Lists the sessions of one proxy after the other. One that does not answer hides no other.
-pub(crate) fn of_proxies(
-    first: &AdminOptions,
-    others: &[AdminOptions],
-    request: &RingSessions,
-) -> Done {
-    let mut all = Vec::new();
-    let mut outcome = Outcome::default();
-    let has_several = !others.is_empty();
-    for common in std::iter::once(first).chain(others) {
-        match list(request, common, has_several) {
-            Ok(some) => all.extend(some),
-            Err(failure) if has_several => {
-                outcome.report(&failure);
-            }
-            Err(failure) => return Err(failure),
-        }
-    }
-    output::list(first.json, &all, || {
-        table(&all, has_several).wide(first.wide)
-    })?;
-    Ok(outcome)
+/// Lists the sessions of the proxy that is asked.
+pub(crate) fn of_proxy(common: &AdminOptions, request: &RingSessions) -> Done {
+    let all = list(request, common)?;
+    output::list(common.json, &all, || table(&all, false).wide(common.wide))?;
+    Ok(Outcome::default())
 }
 
 /// Lists the sessions of all proxies, which one of them asks.
@@ -78,11 +43,7 @@ pub(crate) fn print_of_ring(sessions: &[RingSession], wide: bool) -> Result<(), 
 }
 
 /// The sessions of one proxy.
-fn list(
-    request: &RingSessions,
-    common: &AdminOptions,
-    has_several: bool,
-) -> Result<Vec<MailSession>, Failure> {
+fn list(request: &RingSessions, common: &AdminOptions) -> Result<Vec<MailSession>, Failure> {
     let mut client = connect(common)?;
     let place = client.place().to_string();
     client.must_be_homing("has sessions of mail clients", "")?;
@@ -91,13 +52,11 @@ fn list(
         backend: request.backend,
     };
     let rows = client.rows::<MailSessionRow>(&command)?;
-    if !has_several
-        && !common.json
+    if !common.json
         && let Some(count) = sessions::proxies(&mut client)
     {
         eprintln!(
-            "these are the sessions at {place} alone: the ring has {count} proxies, and -a may be given several times; \
-             `homing user sessions` asks all"
+            "these are the sessions at {place} alone: the ring has {count} proxies. Without --local all are asked"
         );
     }
     if !common.json && rows.is_empty() && !client.features()?.is_mail_only {

@@ -3,7 +3,7 @@
 //! | module | what |
 //! |---|---|
 //! | `mail` | sessions of mail clients |
-//! | `requests` | commands that are one typed request: `ban`, `leave`, `join`, `failover`, `failback` |
+//! | `requests` | commands that are one typed request: `ban`, `leave`, `proxy resume`, `failover`, `failback` |
 //! | `maintenance` | whether a proxy can stop, and its drain |
 //! | `process` | reloads and upgrades |
 //! | `histogram` | how long logins and lookups took |

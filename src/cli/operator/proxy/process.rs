@@ -73,6 +73,10 @@ pub(crate) fn reload(common: &AdminOptions) -> Done {
 pub(crate) fn upgrade(common: &AdminOptions) -> Done {
     let source = Source::new(common);
     let mut client = source.connect()?;
+    client.must_be_homing(
+        "hands its sessions over",
+        ": go by way of 1.4.0, or restart",
+    )?;
     let code = match source.has_found_errors() {
         true => Code::Settings,
         false => Code::Temporary,

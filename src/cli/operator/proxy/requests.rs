@@ -33,9 +33,6 @@ pub(crate) enum RequestCommand {
     /// Take this proxy out of service: it accepts no mail clients until `homing proxy resume`. It stays in the ring.
     #[command(hide = true)]
     Leave(LeaveArgs),
-    /// Put this proxy back into service, as `homing proxy resume` does.
-    #[command(hide = true)]
-    Join(AdminOptions),
     /// Give a tag that has failed over back to its primaries. Their copy of the mail must be current.
     #[command(hide = true)]
     Failback(FailbackArgs),
@@ -110,7 +107,6 @@ pub(crate) fn run(command: &RequestCommand) -> Done {
         RequestCommand::Failback(args) => failback(args),
         RequestCommand::Failover(args) => failover(args),
         RequestCommand::Leave(args) => leave(&args.common, args.graceful.map(u32::from), args.wait),
-        RequestCommand::Join(common) => join(common),
     }?;
     Ok(Outcome::default())
 }
@@ -128,13 +124,8 @@ impl From<ApiError> for Failure {
 /// do.
 fn connect_to_proxy(common: &AdminOptions, does: &str) -> Result<Client, Failure> {
     let mut client = connect(common)?;
-    match client.features()?.knows_logins {
-        true => Ok(client),
-        false => Err(Failure::temporary(format!(
-            "{}: only a Homing of this version or later {does}",
-            client.place()
-        ))),
-    }
+    client.must_be_homing(does, "")?;
+    Ok(client)
 }
 
 /// `graceful`: the seconds after which the last sessions end. Without it they go on. `waits`: for their end.
@@ -195,10 +186,8 @@ fn await_last_session(common: &AdminOptions, graceful: Duration) -> Result<(), F
     }
 }
 
-/// The messages are made here, since a released daemon sends none.
 fn change_listeners(common: &AdminOptions, request: impl TypedRequest) -> Result<(), Failure> {
     let mut client = connect_to_proxy(common, "has a proxy that can leave")?;
-    let gives_reasons = client.features()?.reads_requests;
     let place = client.place().to_string();
     client
         .call(request)?
@@ -207,12 +196,9 @@ fn change_listeners(common: &AdminOptions, request: impl TypedRequest) -> Result
             ApiError::NotFound(_) => Failure::not_found(format!(
                 "{place}: this Homing has no listener for mail clients"
             )),
-            ApiError::TryAgain(why) if gives_reasons => {
+            ApiError::TryAgain(why) => {
                 Failure::temporary(format!("{place}: {}", output::safe(&why)))
             }
-            ApiError::TryAgain(_) => Failure::temporary(format!(
-                "{place}: not all listeners could be changed; its log says why. Try it again"
-            )),
             other => other.into(),
         })
 }
@@ -270,7 +256,7 @@ fn ban(args: &BanArgs) -> Result<(), Failure> {
 }
 
 fn end_ban(common: &AdminOptions, client: &mut Client, network: Network) -> Result<(), Failure> {
-    // The reply on the admin socket is a released line, which names no other bans.
+    // The error for a network without a ban of its own names no wider ban.
     let bans = client.call(ListBans::default())??.items;
     let ended = BanEnded::of(network, bans.iter().map(|ban| ban.network));
     client

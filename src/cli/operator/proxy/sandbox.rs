@@ -22,7 +22,7 @@ pub(crate) fn status(common: &AdminOptions) -> Done {
     Ok(Outcome::default())
 }
 
-/// One line below the backends, for people at a terminal. Older proxies have no sandbox, and get no line.
+/// One line below the backends, for people at a terminal. Dovecot's director gets no line.
 pub(crate) fn tell(client: &mut Client) -> Result<(), Failure> {
     let Some(room) = output::terminal() else {
         return Ok(());

@@ -1,4 +1,4 @@
-//! `homing ring certificates`: an authority of the ring's own, and a certificate for each proxy.
+//! `homing proxy certificates DIR`: an authority of the ring's own, and a certificate for each proxy.
 
 use std::fs::{self, DirBuilder};
 use std::io::{self, Write};

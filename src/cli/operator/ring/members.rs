@@ -11,7 +11,7 @@ use crate::operator::options::args::{ProxyArgs, RingCommand};
 use crate::operator::{Done, connect};
 use homing_api::Response;
 use homing_api::names::WrittenName;
-use homing_api::operator::ring::{ChangeProxy, ProxyAddress};
+use homing_api::operator::ring::{ChangeProxy, ListRing, ProxyAddress};
 use homing_core::ip_text::parse_lenient;
 use homing_wire::admin::{Peer, Reply, RingStatus};
 use homing_wire::name_text::host_text;
@@ -26,14 +26,11 @@ pub(crate) fn run(command: &RingCommand) -> Done {
         RingCommand::Status(args) => status(args),
         RingCommand::Add(args) => change(args, true),
         RingCommand::Remove(args) => change(args, false),
-        RingCommand::Certificates(args) => {
-            super::certificates::run(&args.dir, &args.addresses, args.days)
-        }
     }
 }
 
 fn status(common: &AdminOptions) -> Done {
-    let peers = connect(common)?.proxies()?;
+    let peers = connect(common)?.run(&ListRing {})?.peers;
     output::list(common.json, &peers, || table(&peers).wide(common.wide))?;
     Ok(Outcome::default())
 }

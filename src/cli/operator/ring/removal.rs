@@ -1,7 +1,6 @@
 //! The check of `proxy remove`: without fencing a removed proxy goes on serving alone, and misses every later move.
 
 use crate::operator::connection::client::Client;
-use crate::operator::connection::legacy::is_unknown_request;
 use crate::operator::display::output::safe;
 use crate::operator::failure::Failure;
 use crate::operator::tier;
@@ -16,16 +15,13 @@ use homing_wire::name_text::host_text;
 const STOP: &str = "Stop it first";
 const DRAIN: &str = "Run `homing proxy drain --wait` there, or stop it";
 
-/// Fails while the proxy is heard, has no fencing, and has or accepts clients. A daemon that cannot ask the tier
-/// removes it unchecked.
+/// Fails while the proxy is heard, has no fencing, and has or accepts clients. Dovecot's director cannot ask
+/// the tier, and removes it unchecked.
 pub(super) fn check(client: &mut Client, removal: &ChangeProxy) -> Result<(), Failure> {
-    if !client.features()?.reads_requests {
+    if !client.features()?.is_homing {
         return Ok(());
     }
-    let report = match client.call(ShowTier::default())? {
-        Err(error) if is_unknown_request(&error) => return Ok(()),
-        report => report?,
-    };
+    let report = tier::call(client, ShowTier::default())?;
     for silent in &report.unanswered {
         if silent.reason != NoAnswer::Timeout && is_meant(removal, &silent.proxy) {
             let state = "is running, and does not say whether it has clients";

@@ -3,7 +3,6 @@
 use crate::operator::connection::client::Client;
 use crate::operator::display::output::safe;
 use crate::operator::failure::{Failure, Outcome};
-use crate::print::is_for_people;
 use homing_api::requests::TypedRequest;
 use homing_api::ring_report::{NoAnswer, RingReport, Unanswered};
 
@@ -39,10 +38,9 @@ pub(crate) fn name_unanswered(unanswered: &[Unanswered], outcome: &mut Outcome) 
 pub(crate) fn no_answer(proxy: &str, reason: NoAnswer) -> Failure {
     let why = match reason {
         // The ring also gives this reason for a proxy whose handshake is still pending.
-        NoAnswer::Unsupported if is_for_people() => {
-            "it has not been reached yet, or is too old for this question; see `homing proxy list`"
+        NoAnswer::Unsupported => {
+            "it is Dovecot's director, or has not been reached yet; see `homing proxy list`"
         }
-        NoAnswer::Unsupported => "it is Dovecot's director or an older Homing; ask it directly",
         NoAnswer::Timeout => {
             "it is down, stopped, unreachable, or not a current Homing; see `homing proxy list`"
         }

@@ -7,7 +7,6 @@ use clap::builder::ArgPredicate;
 
 use super::TierOptions;
 use crate::operator::connection::client::Client;
-use crate::operator::connection::legacy;
 use crate::operator::display::live;
 use crate::operator::display::output::{self, safe};
 use crate::operator::failure::Outcome;
@@ -126,10 +125,7 @@ fn line(event: &TierEvent, answered: usize) -> String {
     if event.level != "info" {
         text += &format!("{}: ", event.level);
     }
-    text += &match event.is_command() {
-        true => event.text.clone(),
-        false => legacy::reworded(&event.text),
-    };
+    text += &event.text;
     if event.count > 1 {
         text += &format!(" ({} times)", event.count);
     }

@@ -25,7 +25,6 @@ pub(super) mod verdict;
 use clap::Args;
 
 use crate::operator::connection::client::Client;
-use crate::operator::connection::legacy;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, safe};
 use crate::operator::failure::{Failure, Outcome};
@@ -59,11 +58,16 @@ impl TierOptions {
     }
 }
 
-/// Sends a request that released proxies do not know.
+/// Whether the daemon is older than the request. Its reply says so only in the words of its JSON parser.
+fn is_unknown_request(error: &ApiError) -> bool {
+    matches!(error, ApiError::Invalid(text) if text.starts_with("unknown variant"))
+}
+
+/// Sends a request, and turns a rejection into the failure of the command.
 pub(crate) fn call<R: TypedRequest>(client: &mut Client, request: R) -> Result<R::Reply, Failure> {
     client.call(request)?.map_err(|error| match error {
-        _ if legacy::is_unknown_request(&error) => Failure::temporary(format!(
-            "{}: this Homing is older than the command: upgrade it, or use the older spelling (docs/operate/upgrades.md)",
+        _ if is_unknown_request(&error) => Failure::temporary(format!(
+            "{}: this Homing is older than the command: run `homing upgrade` there",
             client.place()
         )),
         ApiError::Invalid(text) => Failure::usage(safe(&text)),

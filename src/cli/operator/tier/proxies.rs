@@ -3,7 +3,6 @@
 use serde::Serialize;
 
 use super::{TierOptions, figures, silence_text, verdict};
-use crate::operator::connection::legacy;
 use crate::operator::display::output::{self, Table, safe};
 use crate::operator::failure::Outcome;
 use crate::operator::{Done, connect};
@@ -62,10 +61,7 @@ fn trouble_lines(tier: &TierReport, verdict: Option<&Verdict>) -> impl Iterator<
     let troubled =
         (tier.proxies.iter()).filter(move |proxy| !is_well && proxy.state.summary != "Yes");
     troubled.map(move |proxy| {
-        let answer = match verdict {
-            Some(verdict) => verdict.summary.clone(),
-            None => legacy::reworded(&proxy.state.summary),
-        };
+        let answer = verdict.map_or(&proxy.state.summary, |verdict| &verdict.summary);
         safe(&format!(
             "Can everybody log in at {}? {answer}",
             proxy.proxy

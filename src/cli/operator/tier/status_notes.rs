@@ -13,9 +13,9 @@ use homing_core::words::counted;
 use homing_wire::admin::Host;
 
 /// In a pipe, and on a terminal without a size, the table stands alone and the notes go to standard error. If that is no
-/// terminal either, it gets only the warnings. Dovecot's director and older releases have no notes.
+/// terminal either, it gets only the warnings. Dovecot's director has no notes.
 pub(crate) fn tell(client: &mut Client, backends: &[Host]) -> Result<(), Failure> {
-    if !client.features()?.reads_requests {
+    if !client.features()?.is_homing {
         return Ok(());
     }
     let Ok(tier) = client.call(ShowTier::default())? else {

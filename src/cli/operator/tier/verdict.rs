@@ -60,19 +60,14 @@ fn plugin_line(summary: &str) -> String {
 }
 
 fn require(client: &mut Client) -> Result<Verdict, Failure> {
-    if !client.features()?.gives_verdict {
-        return Err(Failure::temporary(format!(
-            "{} gives no verdict: it is an older Homing, or Dovecot's director. Upgrade it, or ask another proxy",
-            client.place()
-        )));
-    }
+    client.must_be_homing("gives a verdict", ": ask another proxy")?;
     Ok(client.call(ShowVerdict {})??)
 }
 
-/// The verdict, for a command that also works without one. `None`: the daemon is older, or has failed to give one.
+/// The verdict, for a command that also works without one. `None`: the daemon is Dovecot's director, or has failed.
 /// A failure is named on standard error, since silence there means yes.
 pub(crate) fn ask(client: &mut Client) -> Option<Verdict> {
-    if !client.features().ok()?.gives_verdict {
+    if !client.features().ok()?.is_homing {
         return None;
     }
     require(client)

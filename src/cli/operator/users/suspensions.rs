@@ -15,7 +15,6 @@ use crate::operator::{Done, connect};
 use homing_api::homes::{ListSuspensions, Suspension};
 use homing_api::operator::suspensions::{ResumeUser, SuspendUser, SuspensionChanged};
 use homing_api::requests::ApiError;
-use homing_wire::record_text::operators_reason;
 
 /// How many seconds the end of a suspension may take to reach all disks.
 const RESUME_TIMEOUT: u32 = 10;
@@ -42,20 +41,13 @@ pub(crate) struct ResumeArgs {
     user: String,
 }
 
-/// The suspensions of all users, or of one. It fails with the reason at a proxy that knows none.
+/// The suspensions of all users, or of one.
 pub(crate) fn list(client: &mut Client, user: Option<&str>) -> Result<Vec<Suspension>, Failure> {
     let request = ListSuspensions {
         user: user.map(str::to_owned),
         ..ListSuspensions::default()
     };
-    match client.call(request)? {
-        Ok(list) => Ok(list.items),
-        Err(ApiError::Invalid(_)) => Err(Failure::temporary(format!(
-            "{}: this is an older Homing, which knows no suspensions: upgrade it",
-            client.place()
-        ))),
-        Err(other) => Err(other.into()),
-    }
+    Ok(client.call(request)??.items)
 }
 
 pub(crate) fn suspend(args: &SuspendArgs) -> Done {
@@ -69,15 +61,11 @@ pub(crate) fn suspend(args: &SuspendArgs) -> Done {
     };
     let changed = client.run(&SuspendUser {
         user: user.clone(),
-        // An older daemon stores what it gets.
-        why: operators_reason(args.why.as_deref().unwrap_or_default()),
+        why: args.why.clone().unwrap_or_default(),
         timeout: args.timeout.get(),
     })?;
     let mut changed = changed.map_err(refusal)?;
-    // An older daemon that runs the operation sends no list.
-    let asked = || vec![client.place().to_string()];
-    let older = changed.open.older_proxies.take().unwrap_or_else(asked);
-    changed.open.older_proxies = (!older.is_empty()).then_some(older);
+    changed.open.older_proxies = None;
     name_left_open(&changed);
     tell(&args.common, &changed, "suspended")?;
     match changed.unconfirmed.is_empty() {
@@ -103,13 +91,6 @@ fn name_left_open(changed: &SuspensionChanged) {
             "{}: suspend {} too if it opens the same mailbox",
             safe(user),
             safe(name)
-        );
-    }
-    for proxy in open.older_proxies.iter().flatten() {
-        eprintln!(
-            "proxy {} is an older Homing: there the user can still send mail by a listener with its own backends, and \
-             log in by a name that the auth service replaces. Upgrade it, or change the user's password",
-            safe(proxy)
         );
     }
 }

@@ -58,7 +58,7 @@ pub(crate) fn of_sessions(
     outcome: &mut Outcome,
 ) -> Result<Vec<Vec<u8>>, Failure> {
     let mut rows: Vec<MailSessionRow> = Vec::new();
-    if client.features()?.knows_logins {
+    if client.features()?.is_homing {
         rows = client.rows(&Command::MailSessions {
             user: None,
             backend,

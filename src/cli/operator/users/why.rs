@@ -5,7 +5,6 @@ use std::net::IpAddr;
 use serde::Serialize;
 
 use crate::operator::connection::client::Client;
-use crate::operator::connection::legacy;
 use crate::operator::connection::source::{AdminOptions, Source};
 use crate::operator::display::output::{self, Table, aligned};
 use crate::operator::failure::{Failure, Outcome};
@@ -20,12 +19,11 @@ use homing_api::operator::user_summary::{ShowUser, UserSummary};
 use homing_api::operator::why::{self, ExplainUser};
 use homing_api::requests::RingWhy;
 use homing_api::ring_report::{RingReport, UNLISTED_SESSIONS};
-use homing_api::rows::failure_text;
 use homing_api::user_tag::TagSource;
 use homing_core::ip_text::ip_text;
 use homing_core::words::counted;
 use homing_os::clock;
-use homing_wire::admin::{Command, FAILED, FailureRow};
+use homing_wire::admin::{ANOTHER_PROXY, Command, FAILED, FailureRow, THIS_PROXY};
 use homing_wire::identity::BackendId;
 use homing_wire::name_text::host_text;
 
@@ -42,12 +40,7 @@ pub(crate) fn run(args: &WhyArgs) -> Done {
 /// The last logins that have failed.
 fn failures(args: &WhyArgs) -> Done {
     let mut client = connect(&args.common)?;
-    if !client.features()?.knows_logins {
-        return Err(Failure::temporary(format!(
-            "{}: this proxy does not keep failed logins: only a Homing does, of this version or later",
-            client.place()
-        )));
-    }
+    client.must_be_homing("keeps failed logins", "")?;
     let all = client.rows::<FailureRow>(&Command::Failures(None))?;
     output::list(args.common.json, &all, || {
         failure_table(all.iter().map(|it| (it, "")))
@@ -103,7 +96,7 @@ fn failure_table<'a>(all: impl Iterator<Item = (&'a FailureRow, &'a str)>) -> Ta
                 "" => it.proxy.map(ip_text).unwrap_or_default(),
                 proxy => output::proxy(proxy).to_owned(),
             },
-            failure_text(it, output::wording()).to_owned(),
+            it.text.clone(),
         ]);
     }
     table
@@ -249,7 +242,7 @@ pub(super) fn line(it: &FailureRow) -> String {
         part("from", it.client),
         part("at", it.proxy),
         part("to", it.backend.map(BackendId::released_form)),
-        failure_text(it, output::wording()),
+        it.text,
     );
     format!(
         "{}\n    {}\n",
@@ -303,10 +296,9 @@ fn facts(why: &Why, room: Option<usize>) -> Vec<(&str, String)> {
         .current_state
         .as_deref()
         .unwrap_or("no longer in the list");
-    let weight = why.current_weight.map(|it| match room {
-        Some(_) => format!(", weight {it}"),
-        None => format!(", {it} vhosts"),
-    });
+    let weight = why
+        .current_weight
+        .map(|weight| format!(", weight {weight}"));
     let current = match &why.current {
         Some(ip) => format!("{ip} ({state}{})", weight.unwrap_or_default()),
         None => "nowhere".to_owned(),
@@ -341,11 +333,20 @@ fn facts(why: &Why, room: Option<usize>) -> Vec<(&str, String)> {
     let extra = why.extra.iter().map(|(name, value)| match name.as_str() {
         // The count includes deliveries.
         FAILED if room.is_some() => ("failures", value.clone()),
-        name => (name, legacy::reworded(value)),
+        name => (name, fact_text(value).to_owned()),
     });
     pairs.extend(extra);
     pairs.push(("why", why.reason.clone()));
     pairs
+}
+
+/// The value of a fact. The two codes for a proxy get the manual's terms.
+fn fact_text(value: &str) -> &str {
+    match value {
+        THIS_PROXY => "this proxy",
+        ANOTHER_PROXY => "another proxy",
+        text => text,
+    }
 }
 
 #[cfg(test)]
@@ -368,7 +369,7 @@ mod tests {
             "user:           alice\n\
              hash:           7\n\
              tag:            none\n\
-             current:        10.0.0.1 (down, 100 vhosts)\n\
+             current:        10.0.0.1 (down, weight 100)\n\
              hash ring:      nowhere\n\
              initial config: nowhere\n\
              why:            so\n"

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::availability::released::phrases::UNCOMPARED_RECORDS;
+use crate::availability::UNCOMPARED_RECORDS;
 use crate::homes::{ProxyName, Unsupported};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;

@@ -137,7 +137,7 @@ impl Mesh {
             return self.reject_program(id, MIXED);
         }
         let found = match who == me {
-            true => "this director itself".to_owned(),
+            true => "this proxy itself".to_owned(),
             false => format!("director {who}"),
         };
         let address = peer.address();

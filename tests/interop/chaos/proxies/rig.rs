@@ -20,6 +20,7 @@ use crate::interop::chaos::network::{Network, address};
 use homing_kit::e2e::clock::wait_for;
 use homing_kit::e2e::process::{self, Proc};
 use homing_kit::e2e::{HOMING, Heartbeat, PATIENCE, Site, admin, now, wait_until};
+use homing_kit::http_client::{At, Request};
 
 /// The numbers of the hosts.
 pub const PROXIES: [usize; 3] = [0, 1, 2];
@@ -223,17 +224,20 @@ impl Rig {
         keys + &tables
     }
 
-    fn admin_listener(&self, proxy: usize) -> String {
-        let admin = self.path(proxy, "admin");
-        format!("[[listener]]\ntype = \"admin\"\npath = {admin:?}\n")
+    fn operator_listeners(&self, proxy: usize) -> String {
+        let listener = |kind| {
+            let path = self.path(proxy, kind);
+            format!("[[listener]]\ntype = \"{kind}\"\npath = {path:?}\n")
+        };
+        listener("admin") + &listener("http")
     }
 
     /// Starts a proxy, and waits until it is ready.
     pub fn run(&self, proxy: usize) {
-        self.run_with(proxy, &self.admin_listener(proxy));
+        self.run_with(proxy, &self.operator_listeners(proxy));
     }
 
-    /// Starts a proxy with other listeners in place of the admin socket. Returns the process that the proxy had before.
+    /// Starts a proxy with other listeners in place of those for operators. Returns the process that the proxy had before.
     pub fn run_with(&self, proxy: usize, listeners: &str) -> Option<Proc> {
         let settings = self.settings(proxy, self.spec) + listeners;
         self.run_program(proxy, &self.program, &settings)
@@ -245,19 +249,19 @@ impl Rig {
             is_fenced: false,
             ..self.spec
         };
-        let settings = self.settings(proxy, spec) + &self.admin_listener(proxy);
+        let settings = self.settings(proxy, spec) + &self.operator_listeners(proxy);
         self.run_program(proxy, &self.program, &settings);
     }
 
     /// Writes other settings for a proxy's next upgrade.
     pub fn configure(&self, proxy: usize, spec: Spec) {
-        let settings = self.settings(proxy, spec) + &self.admin_listener(proxy);
+        let settings = self.settings(proxy, spec) + &self.operator_listeners(proxy);
         fs::write(self.path(proxy, "homing.toml"), settings).expect("settings");
     }
 
     /// Starts a proxy, and returns at once.
     pub fn begin(&self, proxy: usize) {
-        let settings = self.settings(proxy, self.spec) + &self.admin_listener(proxy);
+        let settings = self.settings(proxy, self.spec) + &self.operator_listeners(proxy);
         *self.processes[proxy].lock() = Some(self.spawn(proxy, &self.program, &settings));
     }
 
@@ -413,15 +417,26 @@ impl Rig {
             .expect("a backend")
     }
 
-    /// Whether everybody can log in, as `homing status` says it at a terminal.
-    pub fn summary(&self, proxy: usize) -> String {
-        admin::rows(&self.path(proxy, "admin"), "HOMING-LOGINS")[0][1].clone()
+    /// The proxy's own answer to whether everybody can log in.
+    fn logins(&self, proxy: usize) -> Value {
+        let status =
+            Request::new("GET", "/api/v1/status").send(&At::Unix(self.path(proxy, "http")));
+        status.expect(200).json()["logins"].clone()
     }
 
-    /// The answer and all reasons for it, one in each line.
+    /// That answer with its worst reason.
+    pub fn summary(&self, proxy: usize) -> String {
+        self.logins(proxy)["summary"]
+            .as_str()
+            .expect("a summary")
+            .to_owned()
+    }
+
+    /// All reasons for that answer, one in each line.
     pub fn reasons(&self, proxy: usize) -> String {
-        let rows = admin::rows(&self.path(proxy, "admin"), "HOMING-LOGINS");
-        Vec::from_iter(rows.iter().map(|row| row[1].as_str())).join("\n")
+        let logins = self.logins(proxy);
+        let reasons = logins["reasons"].as_array().expect("a list").iter();
+        Vec::from_iter(reasons.map(|reason| reason["text"].as_str().expect("a text"))).join("\n")
     }
 
     /// Waits until the ring has closed without a proxy that is gone. A change of a backend returns only then.

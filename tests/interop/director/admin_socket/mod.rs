@@ -10,10 +10,8 @@
 //! `raw` writes what doveadm never would: a health check that hangs up without reading, a thousand commands at once,
 //! unfinished and wrong lines.
 //!
-//! `json` sends commands to Homing as JSON, and compares the results with those of the released lines.
 
 mod commands;
-mod json;
 mod raw;
 mod stage;
 mod transcript;

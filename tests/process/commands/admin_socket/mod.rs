@@ -165,7 +165,7 @@ fn a_drain_goes_on_without_its_client_and_can_be_changed_and_cancelled() {
     assert!(left > 0 && left < users, "{left} of {users}");
     assert_eq!(status()["state"], json!(null));
     // There is nothing to wait for or to cancel any more.
-    let said = stand.failed(&["drain", "10.2.0.2", "--wait"], 75);
+    let said = stand.failed(&["backend", "drain", "10.2.0.2", "--wait-only"], 75);
     assert!(said.contains("there is no drain of it"), "{said}");
     let said = stand.failed(&["backend", "drain", "10.2.0.2", "--cancel"], 68);
     assert!(said.contains("it is not being drained"), "{said}");
@@ -193,7 +193,7 @@ fn a_drain_goes_on_without_its_client_and_can_be_changed_and_cancelled() {
     // Another one gives it a weight: anyone who waits is told.
     stand.ok(&["backend", "drain", "10.2.0.2", "--now", "--rate", "1"]);
     stand.ok(&["update", "10.2.0.2", "50"]);
-    stand.failed(&["drain", "10.2.0.2", "--wait"], 75);
+    stand.failed(&["backend", "drain", "10.2.0.2", "--wait-only"], 75);
     for last in [1, 3, 4] {
         stand.ok(&["down", &format!("10.2.0.{last}")]);
     }
@@ -204,6 +204,33 @@ fn a_drain_goes_on_without_its_client_and_can_be_changed_and_cancelled() {
     assert!(
         said.contains("no other backend of its tag can accept the users"),
         "{said}"
+    );
+    stand.0.stop();
+}
+
+#[test]
+fn a_drain_by_a_time_of_day_is_graceful_unless_it_is_told_otherwise() {
+    let stand = Stand::new();
+    let date = Command::new("date")
+        .args(["-d", "+3 hours", "+%H:%M %s"])
+        .output();
+    let date = String::from_utf8(date.expect("date").stdout).expect("text");
+    let (by, then) = date.trim().split_once(' ').expect("two words");
+    stand.ok(&["backend", "drain", "10.2.0.1", "--by", by]);
+    let until = stand.drain("10.2.0.1")["until"]
+        .as_i64()
+        .expect("a deadline");
+    let early = then.parse::<i64>().expect("seconds") - until;
+    assert!((-10..70).contains(&early), "{early}");
+    stand.ok(&["backend", "drain", "10.2.0.2", "--now", "--by", by]);
+    stand.ok(&["drain", "10.2.0.3", "--by", by]);
+    for backend in ["10.2.0.2", "10.2.0.3"] {
+        let drain = stand.drain(backend);
+        assert_eq!((&drain["rate"], &drain["until"]), (&json!(1), &Value::Null));
+    }
+    stand.failed(
+        &["backend", "drain", "10.2.0.1", "--by", by, "--within", "1h"],
+        64,
     );
     stand.0.stop();
 }
@@ -327,7 +354,7 @@ mod interop {
         let said = waiting.wait_with_output().expect("its output");
         assert!(said.stderr.is_empty(), "a bar in a file: {said:?}");
 
-        let command = format!("{PROGRAM} drain 10.2.0.3 --wait -a {socket}");
+        let command = format!("{PROGRAM} backend drain 10.2.0.3 --wait-only -a {socket}");
         let terminal = Command::new("script")
             .args(["-qec", &command, "/dev/null"])
             .stdin(Stdio::null())

@@ -134,7 +134,8 @@ pub(crate) struct MigrateArgs {
 
 /// The next moment at which the clock shows this time.
 fn moment(text: &str) -> Result<Mono, values::TimeOfDayError> {
-    Ok(clock::mono().after(values::seconds_until(text)? * Mono::SECOND))
+    let seconds = u64::from(values::seconds_until(text)?.get());
+    Ok(clock::mono().after(seconds * Mono::SECOND))
 }
 
 fn difference_kind() -> impl TypedValueParser<Value = DifferenceKind> {
@@ -146,13 +147,9 @@ fn difference_kind() -> impl TypedValueParser<Value = DifferenceKind> {
     })
 }
 
-/// The forms of the command with this name, for its help.
-pub(crate) fn usage(name: &str) -> String {
-    format!(
-        "{name} [OPTIONS] <USER> <TAG>\n       \
-         {name} [OPTIONS] --to <TAG> <USER> | --domain <DOMAIN> | --all-of <TAG> | --from <FILE>"
-    )
-}
+/// The forms of the command, for its help.
+pub(crate) const USAGE: &str = "homing user migrate [OPTIONS] <USER> <TAG>\n       \
+    homing user migrate [OPTIONS] --to <TAG> <USER> | --domain <DOMAIN> | --all-of <TAG> | --from <FILE>";
 
 pub(crate) fn run(args: &MigrateArgs) -> Done {
     if args

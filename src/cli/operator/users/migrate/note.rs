@@ -12,11 +12,11 @@ const HOST_BYTES: usize = 40;
 /// What is left of the run that has made a note.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Owner {
-    /// `homing migrate` ran on another machine.
+    /// `homing user migrate` ran on another machine.
     Unknown,
-    /// `homing migrate` runs, as this process.
+    /// `homing user migrate` runs, as this process.
     Running(i32),
-    /// Only the copy command of `homing migrate` still runs.
+    /// Only the copy command of `homing user migrate` still runs.
     Command(i32),
     Gone,
 }
