@@ -138,6 +138,7 @@ impl DaemonHandles {
             full_backends: homing_core::availability::of_full_backends(&checks),
             fence_command: FenceCommandFacts::of(&checks, without_fence_command),
             no_quorum: self.health.no_quorum(),
+            too_old_voters: self.health.too_old_voters(),
             reaches_no_backend: self.health.reaches_no_backend(),
             unreachable: timed_out.into_iter().map(unreachable).collect(),
             certificates: Vec::from_iter(&certificates.warnings | &crls.warnings),

@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use homing_wire::health::UserLogins;
 use homing_wire::identity::BackendId;
 use homing_wire::outcomes::{RejectedLogin, SILENT_WINDOW, WINDOW};
 
@@ -16,6 +15,9 @@ use crate::outcomes::MAX_BACKENDS;
 
 /// This many rejected users, each at another address, are more than a few devices with an old password.
 pub const FEWEST_REJECTED: usize = 5;
+
+/// This many failing users confirm a check's failure. One or two may have mistyped their passwords.
+pub const FEWEST_FAILING: usize = 3;
 
 /// A failed login.
 #[derive(Clone, Copy, Debug)]
@@ -72,7 +74,7 @@ struct Latest {
     /// Up to [`FEWEST_REJECTED`] rejections. No two of them share a user or a network, so an office or a device that
     /// retries displaces nobody else.
     rejections: Vec<FailedLogin>,
-    /// Up to [`UserLogins::ENOUGH`] rejections and faults of distinct users. All may come from one webmail server.
+    /// Up to [`FEWEST_FAILING`] rejections and faults of distinct users. All may come from one webmail server.
     failures: Vec<FailedLogin>,
 }
 
@@ -98,7 +100,7 @@ impl RejectedLogins {
     pub fn record_fault(&mut self, backend: BackendId, login: FailedLogin) {
         if let Some(Latest { failures, .. }) = self.latest(backend) {
             failures.retain(|other| other.user != login.user);
-            failures.truncate(UserLogins::ENOUGH - 1);
+            failures.truncate(FEWEST_FAILING - 1);
             failures.insert(0, login);
         }
     }
@@ -114,7 +116,7 @@ impl RejectedLogins {
         self.0.remove(&backend);
     }
 
-    /// Up to [`UserLogins::ENOUGH`] logins within [`WINDOW`], of distinct users who began to fail after `last_login`.
+    /// Up to [`FEWEST_FAILING`] logins within [`WINDOW`], of distinct users who began to fail after `last_login`.
     pub fn failing(
         &self,
         backend: BackendId,

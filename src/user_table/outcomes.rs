@@ -15,11 +15,10 @@ use homing_core::rejected_logins::{FailedLogin, RejectedLogins};
 use homing_core::snapshot::BackendView;
 use homing_core::{DelayReason, Mono};
 use homing_mail::penalty::network;
-use homing_wire::health::UserLogins;
 use homing_wire::identity::BackendId;
 use homing_wire::outcomes::{
-    Fault, HOLD, OutcomeRow, QUIET, Regulars, RejectedLogin, SILENT_WINDOW, StoredClients,
-    StoredLastLogin, StoredOnset, StoredProven, StoredRegulars, StoredRejectedUser, UserOutcome,
+    Fault, HOLD, OutcomeRow, QUIET, Regulars, RejectedLogin, StoredClients, StoredLastLogin,
+    StoredOnset, StoredProven, StoredRegulars, StoredRejectedUser, UserOutcome,
 };
 use homing_wire::upgrade_state::{RawSection, SectionWriter, Stage, Transfer};
 use parking_lot::Mutex;
@@ -134,7 +133,7 @@ impl Outcomes {
         self.record(attempt, outcome, now);
     }
 
-    /// Notes a known client's login for [`Outcomes::user_logins`], if the `fault` is its backend's.
+    /// Notes a known client's login for [`Outcomes::failing_users`], if the `fault` is its backend's.
     fn record_backend_fault(&self, attempt: Attempt, client: IpAddr, fault: Fault, now: Mono) {
         let is_of_backend = matches!(
             fault,
@@ -220,24 +219,6 @@ impl Outcomes {
     /// The latest rejected logins of known clients.
     pub fn rejected_logins(&self, now: Mono) -> Vec<RejectedLogin> {
         self.rejected_logins.lock().recent(now)
-    }
-
-    /// What has lately become of users' logins at a backend. A proxy of 1.3.0 may power the backend off for it.
-    ///
-    /// Of the known clients of [`Outcomes::failing_users`], those are left out who have been rejected for [`SILENT_WINDOW`]. Their accounts
-    /// may be closed, while the logins that would show this have gone through other proxies.
-    pub fn user_logins(&self, backend: BackendId, now: Mono) -> UserLogins {
-        let age = |time| now.duration_since(time).as_secs();
-        let last_login = self.last_login(backend);
-        let mut failing = self
-            .rejected_logins
-            .lock()
-            .failing(backend, last_login, now);
-        failing.retain(|login| age(login.first) < SILENT_WINDOW);
-        UserLogins {
-            has_success: last_login.is_some_and(|at| age(at) < QUIET),
-            failing: failing.iter().map(|login| login.user).collect(),
-        }
     }
 
     /// The hashes of a few users who fail at a backend that rejects a check, as in [`RejectedLogins::failing`].

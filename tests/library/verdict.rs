@@ -804,22 +804,9 @@ fn after_five_logins() -> Outcomes {
 }
 
 #[test]
-fn only_a_recent_login_is_a_success_for_health() {
+fn rejected_users_confirm_a_check_unless_they_are_strangers_or_closed() {
     let outcomes = after_five_logins();
-    let delivery = Attempt {
-        protocol: "lmtp",
-        ..login(0, backend(0))
-    };
-    outcomes.record(delivery, UserOutcome::Served, at(20));
-    assert!(outcomes.user_logins(backend(0), at(20)).has_success);
-    assert!(!outcomes.user_logins(backend(0), at(21)).has_success);
-    assert!(!outcomes.user_logins(backend(1), at(20)).has_success);
-}
-
-#[test]
-fn rejected_users_count_for_health_unless_they_are_strangers_or_closed() {
-    let outcomes = after_five_logins();
-    let failing = |second| outcomes.user_logins(backend(0), at(second)).failing.len();
+    let failing = |second| outcomes.failing_users(backend(0), false, at(second)).len();
     let reject_four = |client, second| {
         for user in 0..4 {
             outcomes.record_rejected_login(login(user, backend(0)), client, at(second));
@@ -839,12 +826,11 @@ fn rejected_users_count_for_health_unless_they_are_strangers_or_closed() {
         1,
         "a login makes its user count again"
     );
-    assert_eq!(reject_four(HOME, 702), 0);
-    assert_eq!(outcomes.failing_users(backend(0), false, at(702)).len(), 1);
+    assert_eq!(reject_four(HOME, 702), 1);
 }
 
 #[test]
-fn only_faults_of_the_backend_at_a_port_in_use_count_for_health() {
+fn only_faults_of_the_backend_at_a_port_in_use_confirm_a_check() {
     for (fault, protocol, client, expected) in [
         (Fault::BackendTls, "imap", Some(HOME), 1),
         (Fault::BackendError, "imap", Some(HOME), 1),
@@ -860,7 +846,7 @@ fn only_faults_of_the_backend_at_a_port_in_use_count_for_health() {
             ..login(0, backend(0))
         };
         outcomes.record_failure(attempt, client, fault, TableEntry::Own, at(2));
-        let failing = outcomes.user_logins(backend(0), at(3)).failing;
+        let failing = outcomes.failing_users(backend(0), false, at(3));
         assert_eq!(failing.len(), expected, "{fault:?}, {protocol}, {client:?}");
     }
 }

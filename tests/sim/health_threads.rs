@@ -10,7 +10,7 @@ use homing_core::health::{
 use homing_core::pairs::PairRole;
 use homing_core::ring::{Request, Ticket, TierCommand};
 use homing_core::users::shard_of;
-use homing_wire::health::{Line, MINOR, MarkLine};
+use homing_wire::health::{Line, MarkLine};
 use homing_wire::identity::BackendId;
 
 use crate::bugs::Bug;
@@ -202,7 +202,7 @@ impl HealthThread {
                 .entry(n)
                 .or_insert_with(|| VoteConnection {
                     sender: self.at,
-                    already_sent: AlreadySent::to(MINOR),
+                    already_sent: AlreadySent::default(),
                     wire: VecDeque::new(),
                     last_read: world.now,
                 });

@@ -6,7 +6,7 @@ use super::document::{Answer, Cause};
 use super::evidence::{BackendEvidence, BackendUse, CheckResult, TierEvidence};
 use super::lost_users::Rejections;
 use super::symptom::{BACKENDS, HEALTH, Place, Symptom};
-use homing_wire::health::UserLogins;
+use homing_core::rejected_logins::FEWEST_FAILING;
 use homing_wire::identity::BackendId;
 use homing_wire::outcomes::{Fault, OutcomeRow, RejectedLogin, UserOutcome, WINDOW};
 use homing_wire::words::first_few;
@@ -102,7 +102,7 @@ fn do_users_fail(views: &[View<'_>], rejected: &[&RejectedLogin]) -> bool {
         .iter()
         .filter(|login| login.age < WINDOW && !login.is_at_limit);
     let users = failing.chain(recent.map(|login| &login.user));
-    BTreeSet::from_iter(users).len() >= UserLogins::ENOUGH
+    BTreeSet::from_iter(users).len() >= FEWEST_FAILING
 }
 
 /// The error for which Homing has fenced the backend. The proxy that has seen it fail for longest knows best.

@@ -401,9 +401,6 @@ impl Worker {
         if self.next_beat <= now || news != self.last_news {
             self.last_news = news;
             self.next_beat = now.after(HEARTBEAT_INTERVAL);
-            let outcomes = &self.setup.user_table.outcomes;
-            self.health
-                .observe_logins(|backend| outcomes.user_logins(backend, now));
             self.tell_all();
         }
         self.setup
@@ -416,6 +413,8 @@ impl Worker {
             .store(Arc::new(self.health.all_marks()));
         let silent = self.health.votes().silent(SILENT, now);
         self.setup.handle.silent.store(Arc::new(silent.collect()));
+        let too_old = self.health.votes().too_old(now);
+        self.setup.handle.too_old.store(Arc::new(too_old.collect()));
         let lacking = Arc::new(self.health.proxies_without_fence_command(now));
         self.setup.handle.without_fence_command.store(lacking);
         self.show_isolation(self.health.reaches_no_backend());

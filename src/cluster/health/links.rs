@@ -225,6 +225,7 @@ impl Worker {
         let Some(from) = conn.from else {
             let (minor, me) = Line::parse_hello(line).map_err(wrong)?;
             self.check_identity(me, conn)?;
+            self.health.admit(me, minor, self.now).map_err(wrong)?;
             conn.from = Some(me);
             self.setup.member_names.look_up(me);
             let hello = Line::Hello { minor, me };
@@ -423,7 +424,10 @@ impl Worker {
         if !plain.is_empty() {
             out.heard = self.now;
         }
-        if out.read_greeting(id, &plain)? {
+        if let Some(minor) = out.read_greeting(id, &plain)? {
+            let admitted = self.health.admit(id, minor, self.now);
+            admitted.map_err(|error| error.to_string())?;
+            out.already_sent = Some(AlreadySent::default());
             if std::mem::take(&mut out.complained) {
                 tracing::info!("health: proxy {id} gets our votes");
             }
@@ -469,19 +473,17 @@ fn explain(error: &TlsError, certificates: Option<&Certificates>) -> String {
 }
 
 impl Outgoing {
-    /// Takes what a proxy that we have dialled has said; true: it has greeted just now.
-    fn read_greeting(&mut self, id: MemberId, bytes: &[u8]) -> Result<bool, String> {
-        let (already_sent, mut greeted, mut wrong) = (&mut self.already_sent, false, None);
+    /// Takes what a proxy that we have dialled has said. Returns its minor version if it has greeted just now.
+    fn read_greeting(&mut self, id: MemberId, bytes: &[u8]) -> Result<Option<u32>, String> {
+        let has_greeted = self.already_sent.is_some();
+        let (mut version, mut wrong) = (None, None);
         let cut = self.lines.feed(bytes, MAX_LINE, |line| {
-            if already_sent.is_some() || wrong.is_some() {
+            if has_greeted || version.is_some() || wrong.is_some() {
                 // HEARD, which has been heard by now.
                 return;
             }
             match Line::parse_hello(line) {
-                Ok((minor, me)) if me == id => {
-                    *already_sent = Some(AlreadySent::to(minor));
-                    greeted = true;
-                }
+                Ok((minor, me)) if me == id => version = Some(minor),
                 Ok((_, me)) => {
                     wrong = Some(format!("it says that it is {me}"));
                 }
@@ -489,6 +491,6 @@ impl Outgoing {
             }
         });
         cut.map_err(|error| error.to_string())?;
-        wrong.map_or(Ok(greeted), Err)
+        wrong.map_or(Ok(version), Err)
     }
 }

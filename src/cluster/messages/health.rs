@@ -52,6 +52,7 @@ pub struct HealthHandle {
     pub(crate) rows: ArcSwap<Vec<Row>>,
     pub(crate) marks: ArcSwap<Vec<MarkLine>>,
     pub(crate) silent: ArcSwap<Vec<MemberId>>,
+    pub(crate) too_old: ArcSwap<Vec<MemberId>>,
     pub(crate) without_fence_command: ArcSwap<Vec<MemberId>>,
     pub(crate) no_quorum: ArcSwapOption<NoQuorum>,
     pub(crate) reaches_no_backend: AtomicBool,
@@ -68,6 +69,7 @@ impl HealthHandle {
             rows: ArcSwap::default(),
             marks: ArcSwap::default(),
             silent: ArcSwap::default(),
+            too_old: ArcSwap::default(),
             without_fence_command: ArcSwap::default(),
             no_quorum: ArcSwapOption::default(),
             reaches_no_backend: AtomicBool::new(false),
@@ -87,6 +89,11 @@ impl HealthHandle {
     /// Other proxies that have voted and say nothing any more, as of a moment ago.
     pub fn silent(&self) -> Arc<Vec<MemberId>> {
         self.silent.load_full()
+    }
+
+    /// Proxies whose votes are refused because their release is too old, as of a moment ago.
+    pub fn too_old_voters(&self) -> Vec<MemberId> {
+        self.too_old.load().to_vec()
     }
 
     /// Proxies that lack the fence command although others have it, as of a moment ago.

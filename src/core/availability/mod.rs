@@ -30,6 +30,7 @@ pub use certificate::{CertificateDefect, CertificateWarning};
 pub use fence_command::FenceCommandFacts;
 pub(crate) use homes::UNCOMPARED_RECORDS;
 pub use homes::{HomesFacts, MapOutage};
+use homing_wire::ring::MemberId;
 pub use locators::of_locators;
 pub use logins::{LONG_WAIT, WaitingLogins};
 pub use not_accepting::of_full_backends;
@@ -143,6 +144,8 @@ pub struct Facts {
     pub fence_command: FenceCommandFacts,
     /// Failed backends cannot be taken down.
     pub no_quorum: Option<NoQuorum>,
+    /// Proxies whose votes are refused because their release is too old.
+    pub too_old_voters: Vec<MemberId>,
     /// This proxy reaches no backend, while most others do.
     pub reaches_no_backend: bool,
     /// Backends at which logins through this proxy's mail threads fail at once.
@@ -222,6 +225,7 @@ impl Facts {
             .chain(tier::absence_of_others(&self.ring.absent))
             .chain(self.map_refusal.as_deref().map(of_map_refusal))
             .chain(missing(&self.ring))
+            .chain(tier::too_old_voters(&self.too_old_voters))
             .chain(self.no_quorum.map(NoQuorum::objection))
             .chain(self.ring.tunnel.as_deref().map(of_tunnel))
             .chain(self.homes.objections())
@@ -444,7 +448,6 @@ fn of_tag(tag: &Tag, worst: CanLogIn) -> Option<Objection> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use homing_wire::ring::MemberId;
 
     fn tag(name: &str, [backends, taking, passing]: [u32; 3], [stuck, users]: [u64; 2]) -> Tag {
         Tag {

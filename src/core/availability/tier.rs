@@ -1,6 +1,7 @@
 //! Proxies that have left the tier or reach no backend, and a ring that cannot fail over.
 
 use super::{CanLogIn, Facts, HEALTH, Objection, ObjectionKind, RING, names};
+use homing_wire::ring::MemberId;
 
 /// Too few proxies exchange votes to take a failed backend down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +25,19 @@ impl NoQuorum {
             look: HEALTH,
         }
     }
+}
+
+pub(super) fn too_old_voters(proxies: &[MemberId]) -> Option<Objection> {
+    let proxies = Vec::from_iter(proxies.iter().map(MemberId::to_string));
+    (!proxies.is_empty()).then(|| Objection {
+        kind: ObjectionKind::Hazard,
+        everybody: CanLogIn::Yes,
+        text: format!(
+            "{} cannot vote on backends with Homing 1.3 or earlier: upgrade to 1.4.0 first",
+            names(&proxies)
+        ),
+        look: HEALTH,
+    })
 }
 
 pub(super) fn isolation() -> Objection {

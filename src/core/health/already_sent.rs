@@ -4,18 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Health, Verdict};
 use crate::Wall;
-use homing_wire::health::{
-    DefaultCheck, FenceDelay, FenceLock, FenceResult, KNOWS_ACTS, KNOWS_CHECKS, KNOWS_CLIENTS,
-    KNOWS_DELAYS, KNOWS_FENCE, KNOWS_NOT_ACCEPTING, KNOWS_PROBING, KNOWS_SESSIONS, Line, MINOR,
-    NEEDS_LOGINS, UserLogins,
-};
+use homing_wire::health::{DefaultCheck, FenceDelay, FenceLock, FenceResult, Line, MINOR};
 use homing_wire::identity::BackendId;
 
-/// One connection to another proxy.
+/// One connection to another proxy. The default: nothing was sent yet.
 #[derive(Debug, Default)]
 pub struct AlreadySent {
-    /// The minor version with which it has greeted.
-    minor: u32,
     acts: Option<bool>,
     has_clients: bool,
     greeted: bool,
@@ -23,7 +17,6 @@ pub struct AlreadySent {
     alive: BTreeSet<BackendId>,
     probing: BTreeSet<BackendId>,
     sessions: BTreeMap<BackendId, BTreeSet<&'static str>>,
-    logins: BTreeMap<BackendId, UserLogins>,
     fence_delays: BTreeMap<BackendId, Option<FenceDelay>>,
     marks: BTreeMap<BackendId, (u64, homing_wire::ring::MemberId)>,
     has_fence_command: Option<bool>,
@@ -35,14 +28,6 @@ pub struct AlreadySent {
 }
 
 impl AlreadySent {
-    /// Nothing was sent yet, to a proxy of this minor version.
-    pub fn to(minor: u32) -> AlreadySent {
-        AlreadySent {
-            minor,
-            ..AlreadySent::default()
-        }
-    }
-
     /// Appends everything to say now, with a beat at its end. Nothing before the first
     /// [`Health::look`].
     pub fn say(&mut self, health: &Health, out: &mut Vec<u8>) {
@@ -66,18 +51,11 @@ impl AlreadySent {
         }
         for (&id, backend) in &view.backends {
             self.say_of_backend(id, health, out);
-            if self.minor >= KNOWS_PROBING {
-                let is_probing = health.probes_sessions(id);
-                if update(&mut self.probing, id, is_probing) {
-                    Line::Probing(id, is_probing).write(out);
-                }
+            let is_probing = health.probes_sessions(id);
+            if update(&mut self.probing, id, is_probing) {
+                Line::Probing(id, is_probing).write(out);
             }
-            if self.minor == NEEDS_LOGINS {
-                self.say_logins(id, health.rejections.logins_at(id), out);
-            }
-            if self.minor >= KNOWS_SESSIONS {
-                self.say_sessions(id, &backend.sessions, out);
-            }
+            self.say_sessions(id, &backend.sessions, out);
         }
         let gone = self
             .votes
@@ -86,35 +64,24 @@ impl AlreadySent {
             self.alive.remove(&backend);
             self.probing.remove(&backend);
             self.sessions.remove(&backend);
-            self.logins.remove(&backend);
             self.fence_delays.remove(&backend);
             Line::Gone(backend).write(out);
         }
         let acts = health.acts();
-        let knows = self.minor >= KNOWS_ACTS;
-        if knows && self.acts != Some(acts) {
+        if self.acts != Some(acts) {
             Line::Acts(acts).write(out);
             self.acts = Some(acts);
         }
         let has_clients = health.policy().has_clients;
-        if self.minor >= KNOWS_CLIENTS && self.has_clients != has_clients {
+        if self.has_clients != has_clients {
             Line::HasClients(has_clients).write(out);
             self.has_clients = has_clients;
         }
-        if self.minor >= KNOWS_CHECKS {
-            self.say_default_checks(&health.policy().default_checks, out);
-        }
-        let mut neighbours = view.neighbours.clone();
-        if self.minor >= KNOWS_FENCE {
-            self.say_of_fence(health, out);
-        } else if health.tier_has_fence_command() {
-            // It would move users without the command. In a ring that it takes for mixed, it only votes and reports.
-            neighbours = vec![(view.me, false)];
-        }
+        self.say_default_checks(&health.policy().default_checks, out);
+        self.say_of_fence(health, out);
         let ring = Line::Ring {
-            // A proxy that does not know the other line leaves decisions to one that has its place in the ring.
-            joined: health.can_lead(view) && (knows || acts),
-            neighbours,
+            joined: health.can_lead(view),
+            neighbours: view.neighbours.clone(),
         };
         if self.ring.as_ref() != Some(&ring) {
             ring.write(out);
@@ -125,21 +92,10 @@ impl AlreadySent {
     }
 
     fn say_of_backend(&mut self, backend: BackendId, health: &Health, out: &mut Vec<u8>) {
-        let knows_full = self.minor >= KNOWS_NOT_ACCEPTING;
-        let knows_delays = self.minor >= KNOWS_DELAYS;
         let delay = health.own_fence_delay(backend);
-        let (verdict, since, why) = match health.verdict(backend) {
-            (Verdict::NotAccepting, since, why) if !knows_full => (Verdict::Unknown, since, why),
-            // An older proxy would run the command at once.
-            (Verdict::Failed, since, why) if !knows_delays && delay.is_some() => {
-                (Verdict::Unknown, since, why)
-            }
-            vote => vote,
-        };
+        let (verdict, since, why) = health.verdict(backend);
         // A delay counts only beside `failed`, and comes first.
-        if knows_delays
-            && verdict == Verdict::Failed
-            && self.fence_delays.insert(backend, delay).flatten() != delay
+        if verdict == Verdict::Failed && self.fence_delays.insert(backend, delay).flatten() != delay
         {
             Line::FenceDelay(backend, delay).write(out);
         }
@@ -152,7 +108,7 @@ impl AlreadySent {
             }
             .write(out);
         }
-        let is_alive = knows_full && health.sees_life(backend);
+        let is_alive = health.sees_life(backend);
         if update(&mut self.alive, backend, is_alive) {
             Line::Alive(backend, is_alive).write(out);
         }
@@ -169,14 +125,6 @@ impl AlreadySent {
             sent.clone_from(protocols);
             let names = protocols.iter().copied().map(str::to_owned);
             Line::Sessions(backend, names.collect()).write(out);
-        }
-    }
-
-    fn say_logins(&mut self, backend: BackendId, logins: UserLogins, out: &mut Vec<u8>) {
-        let sent = self.logins.entry(backend).or_default();
-        if *sent != logins {
-            sent.clone_from(&logins);
-            Line::Logins(backend, logins).write(out);
         }
     }
 

@@ -42,7 +42,7 @@ use super::pairs::PairRole;
 use super::placement_rules::StandbyDispute;
 use super::ring::{Level, Request, TierCommand};
 use super::{Mono, Wall};
-use homing_wire::health::{DefaultCheck, Line, MarkLine};
+use homing_wire::health::{DefaultCheck, HealthError, Line, MarkLine};
 pub use homing_wire::health::{Kind, Mark, Verdict};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
@@ -495,6 +495,14 @@ impl Health {
     fn fails_here(&self, backend: BackendId) -> bool {
         self.watches_of(backend)
             .any(|(_, watch)| watch.in_trouble().is_some())
+    }
+
+    /// As [`Votes::admit`].
+    ///
+    /// # Errors
+    /// The proxy is too old, and its connection must be closed.
+    pub fn admit(&mut self, proxy: MemberId, minor: u32, now: Mono) -> Result<(), HealthError> {
+        self.votes.admit(proxy, minor, now)
     }
 
     /// A proxy has said something on a connection whose first line told that it is `from`.

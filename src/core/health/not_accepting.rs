@@ -2,12 +2,11 @@
 //! (docs/guides/health-checks.md, a full backend).
 //!
 //! A failover would end working sessions and fill the next backend. So it stays up, and only loses its weight. Its mark
-//! is then `auto` with the operator's weight, which earlier releases pass on and otherwise ignore. Every other state
-//! begins with a weight above 0 again, since they take 0 for a drain.
+//! is then `auto` with the operator's weight. Every other state begins with a weight above 0 again, since they take 0
+//! for a drain.
 
 use std::collections::BTreeSet;
 
-use super::votes::Insight;
 use super::{Health, Probe, Verdict, View, Watch};
 use crate::Mono;
 use homing_wire::identity::BackendId;
@@ -55,7 +54,7 @@ impl Health {
     /// Whether too few others find a backend good to outvote a failure. Otherwise only this proxy's path to it may be
     /// cut. A probe would then end a silent session, which outlasts the cut if nothing is sent.
     fn may_get_quorum(&self, backend: BackendId, view: &View, now: Mono) -> bool {
-        let good = self.votes.tally(backend, Insight::default(), now).good;
+        let good = self.votes.tally(backend, now).good;
         let all = u32::try_from(view.proxies.len().max(1)).unwrap_or(u32::MAX);
         all.saturating_sub(good) >= self.quorum(view)
     }

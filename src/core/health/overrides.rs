@@ -4,7 +4,7 @@
 //! the command may just have changed the list of backends.
 
 use super::weights::update;
-use super::{Backend, Health, Kind, MAX_BACKENDS, Mark, Plan, Step, View};
+use super::{Backend, Health, Kind, MAX_BACKENDS, Mark, Step, View};
 use crate::Mono;
 use crate::ring::Request;
 use homing_wire::health::STEPS;
@@ -65,10 +65,7 @@ impl Health {
                 self.begin_override(id, backend);
             }
             // The mark of the state file would undo an earlier release.
-            if !self.recalled.has(id)
-                && !self.awaits_older_votes(id, backend)
-                && std::mem::take(&mut pending.release)
-            {
+            if !self.recalled.has(id) && std::mem::take(&mut pending.release) {
                 self.end_override(id, backend);
             }
             // The ring may have refused the weight. If a slow start comes to it step by step, it stays there.
@@ -99,17 +96,6 @@ impl Health {
             self.steps
                 .push(Step::Ask(Request::Command(update(id, weight))));
         }
-    }
-
-    /// Proxies of 1.1.0 vote `failed` on a backend that was just enabled, until their next probe. That would have it
-    /// fenced again, so the override lasts that long.
-    fn awaits_older_votes(&self, id: BackendId, backend: &Backend) -> bool {
-        let age = self.marks.age(id, self.now);
-        let may_be_outdated = |plan: &Plan| age < 2 * plan.rhythm.interval + plan.rhythm.timeout;
-        !backend.down
-            && self.marks.get(id).kind == Kind::Held
-            && self.votes.any_older_says_failed(id, self.now)
-            && self.policy.checks.iter().any(may_be_outdated)
     }
 
     fn end_override(&mut self, id: BackendId, backend: &Backend) {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::votes::{Insight, Tally, Voter};
+use super::votes::{Tally, Voter};
 use super::{Health, Obstacle, Verdict, View};
 use crate::Mono;
 use crate::availability::NoQuorum;
@@ -61,13 +61,8 @@ impl Health {
 
     /// What all proxies say of a backend whose votes count here, this one included.
     pub(super) fn tally(&self, backend: BackendId, now: Mono) -> Tally {
-        let own = self.condition(backend).vote();
-        let insight = Insight {
-            is_shared: self.is_left_out(backend),
-            is_full: own == Verdict::NotAccepting,
-        };
-        let mut tally = self.votes.tally(backend, insight, now);
-        tally.add(own);
+        let mut tally = self.votes.tally(backend, now);
+        tally.add(self.condition(backend).vote());
         tally
     }
 
@@ -84,7 +79,7 @@ impl Health {
 
     /// Whether other proxies find a backend good, and the rest of those that are heard are no quorum.
     pub(super) fn is_outvoted(&self, backend: BackendId, view: &View, now: Mono) -> bool {
-        let good = self.votes.tally(backend, Insight::default(), now).good as usize;
+        let good = self.votes.tally(backend, now).good as usize;
         let heard = self.votes.voters(now).count() + 1;
         good > 0 && heard - good < self.quorum(view) as usize
     }
@@ -101,7 +96,6 @@ impl Health {
             id: view.me,
             acts: self.acts(),
             can_lead: self.can_lead(view),
-            knows_fence: true,
             has_fence_command: self.has_fence_command(),
         });
         voters
@@ -109,13 +103,7 @@ impl Health {
 
     /// This proxy's role, and why it is not the leader.
     pub(super) fn elect(&self, view: &View, now: Mono) -> (Role, Option<Obstacle>) {
-        let mut voters = self.all_voters(view, now);
-        if self.tier_has_fence_command() {
-            // An older version would not wait for the command. `AlreadySent` makes it stand back.
-            for voter in &mut voters {
-                voter.acts &= voter.knows_fence;
-            }
-        }
+        let voters = self.all_voters(view, now);
         let passive = if self.policy.act {
             Obstacle::Unchecked
         } else {

@@ -16,7 +16,6 @@ use super::renumbering::Renumbering;
 use super::{Backend, Failure, FailureKind, Health, Probe, State, Step, Verdict, View, Watch};
 use crate::ring::Level;
 use crate::{Mono, Wall};
-use homing_wire::health::UserLogins;
 use homing_wire::identity::BackendId;
 
 /// A check that votes, and was rejected since it has last passed.
@@ -49,8 +48,6 @@ pub(super) struct Rejections {
     checks: BTreeMap<Probe, Rejection>,
     /// The checks to which some backend's last answer was a pass, or which some backend has not been asked yet.
     accepted: ChecksByTag,
-    /// Users' logins at the backends that reject a check. Only proxies of 1.3.0 decide by them.
-    logins: BTreeMap<BackendId, UserLogins>,
 }
 
 impl Rejections {
@@ -62,11 +59,6 @@ impl Rejections {
         self.checks.remove(&probe);
     }
 
-    /// The users' logins at a backend, as this proxy reports them.
-    pub fn logins_at(&self, backend: BackendId) -> UserLogins {
-        self.logins.get(&backend).cloned().unwrap_or_default()
-    }
-
     /// Keeps the rejections through a reload. The next look fills `accepted` again.
     pub fn renumber(&mut self, numbers: &Renumbering) {
         numbers.apply(&mut self.checks);
@@ -74,15 +66,6 @@ impl Rejections {
 }
 
 impl Health {
-    /// Asks `logins_at` for the recent logins at each backend that rejects a check. Call it about once a second.
-    pub fn observe_logins(&mut self, logins_at: impl Fn(BackendId) -> UserLogins) {
-        let Rejections { checks, logins, .. } = &mut self.rejections;
-        *logins = checks
-            .keys()
-            .map(|probe| (probe.backend, logins_at(probe.backend)))
-            .collect();
-    }
-
     /// Finds the checks whose rejections abstain. After a start any backend may be probed first, so one that has not
     /// been probed counts like a pass.
     pub(super) fn review_rejections(&mut self, view: &View) {

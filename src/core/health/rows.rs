@@ -2,7 +2,7 @@
 //! metrics show the same.
 
 use super::rejections::Rejection;
-use super::votes::{Insight, Tally};
+use super::votes::Tally;
 use super::{Decision, FailureKind, Health, Kind, Mark, MarkLine, Probe, State, Watch};
 use crate::times::Took;
 use crate::{Mono, Wall};
@@ -92,7 +92,7 @@ impl Health {
                 is_rejected: watch.is_some_and(|watch| watch.last_failure == FailureKind::Rejected),
                 passes_somewhere: false,
                 tally: self.tally(id, now),
-                others: self.votes.tally(id, Insight::default(), now),
+                others: self.votes.tally(id, now),
                 quorum,
                 decision: self.decisions.get(&id).cloned().unwrap_or_default(),
                 exception: self.exception(id, backend, view),

@@ -4,9 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{MAX_BACKENDS, Verdict};
 use crate::Mono;
-use homing_wire::health::{
-    DefaultCheck, FenceDelay, KNOWS_FENCE, KNOWS_NOT_ACCEPTING, KNOWS_SESSIONS, Line,
-};
+use homing_wire::health::{DefaultCheck, FenceDelay, HealthError, Line, OLDEST_MINOR};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
@@ -39,10 +37,8 @@ struct Peer {
     /// Since when the proxy has said on this connection that it cannot lead.
     unfit_since: Option<Mono>,
     neighbours: Vec<(MemberId, bool)>,
-    /// The minor number of the proxy's protocol version.
-    minor: u32,
-    /// Whether the proxy checks and acts; `None`: it has not said.
-    acts: Option<bool>,
+    /// The proxy has said that it checks and acts.
+    acts: bool,
     /// The proxy has said that it is no witness.
     has_clients: bool,
     /// Whether the proxy has a fence command, as it said last on any connection.
@@ -60,20 +56,11 @@ pub struct Voter {
     pub acts: bool,
     /// The proxy has both neighbours, a quorum, and a route to the backends.
     pub can_lead: bool,
-    /// The proxy's version knows the fence command.
-    pub knows_fence: bool,
     /// The proxy acts, and has a fence command.
     pub has_fence_command: bool,
 }
 
 impl Peer {
-    /// One of an earlier version does not say it: at least it must have seen something.
-    fn acts(&self) -> bool {
-        let mut votes = self.votes.values();
-        self.acts
-            .unwrap_or_else(|| votes.any(|vote| *vote != Verdict::Unknown))
-    }
-
     /// A proxy that has just been greeted has seen life too, while the others' last probes have failed. So its last
     /// sign stands until its own check is down without one.
     fn renew_signs_of_life(&mut self, now: Mono) {
@@ -92,6 +79,8 @@ pub struct Votes {
     peers: BTreeMap<MemberId, Peer>,
     /// What each has said last, on whichever connection.
     default_checks: BTreeMap<MemberId, Vec<DefaultCheck>>,
+    /// When each proxy last greeted with a version that is refused.
+    too_old: BTreeMap<MemberId, Mono>,
 }
 
 /// How many proxies say what.
@@ -105,24 +94,33 @@ pub struct Tally {
     pub not_accepting: u32,
 }
 
-/// What this proxy knows of a failure, and older ones cannot see.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Insight {
-    /// The backend fails with too many others.
-    pub is_shared: bool,
-    /// The backend is only not accepting.
-    pub is_full: bool,
-}
-
 impl Votes {
+    /// Checks the minor version with which a proxy of the ring has greeted, on a connection in either direction.
+    ///
+    /// # Errors
+    /// [`HealthError::TooOld`]: the connection must be closed.
+    pub fn admit(&mut self, proxy: MemberId, minor: u32, now: Mono) -> Result<(), HealthError> {
+        if minor < OLDEST_MINOR {
+            self.too_old.insert(proxy, now);
+            return Err(HealthError::TooOld);
+        }
+        self.too_old.remove(&proxy);
+        Ok(())
+    }
+
+    /// The proxies that [`Votes::admit`] refuses. They are dialled every few seconds, so one that has stopped drops out.
+    pub fn too_old(&self, now: Mono) -> impl Iterator<Item = MemberId> {
+        let refused = self.too_old.iter();
+        refused.filter_map(move |(id, at)| (now.since(*at) < FRESH).then_some(*id))
+    }
+
     /// A proxy has said something.
     pub fn heard(&mut self, from: MemberId, line: &Line, now: Mono) {
         let peer = self.peers.entry(from).or_default();
         match line {
-            Line::Hello { minor, .. } => {
+            Line::Hello { .. } => {
                 *peer = Peer {
-                    minor: *minor,
-                    has_fence_command: peer.has_fence_command && *minor >= KNOWS_FENCE,
+                    has_fence_command: peer.has_fence_command,
                     last_alive: std::mem::take(&mut peer.last_alive),
                     ..Peer::default()
                 }
@@ -169,7 +167,7 @@ impl Votes {
                 peer.unfit_since = peer.unfit_since.or(Some(now)).filter(|_| !joined);
                 peer.neighbours.clone_from(neighbours);
             }
-            Line::Acts(acts) => peer.acts = Some(*acts),
+            Line::Acts(acts) => peer.acts = *acts,
             Line::HasClients(has_clients) => peer.has_clients = *has_clients,
             Line::HasFenceCommand(has_command) => peer.has_fence_command = *has_command,
             Line::Checks => peer.arriving_checks = Some(Vec::new()),
@@ -186,11 +184,7 @@ impl Votes {
                     self.default_checks.insert(from, checks);
                 }
             }
-            Line::Logins(..)
-            | Line::Mark(_)
-            | Line::FenceLock(_)
-            | Line::FenceResult(_)
-            | Line::Heard(_) => {}
+            Line::Mark(_) | Line::FenceLock(_) | Line::FenceResult(_) | Line::Heard(_) => {}
         }
     }
 
@@ -209,6 +203,7 @@ impl Votes {
     pub fn forget_strangers(&mut self, proxies: &BTreeSet<MemberId>) {
         self.peers.retain(|id, _| proxies.contains(id));
         self.default_checks.retain(|id, _| proxies.contains(id));
+        self.too_old.retain(|id, _| proxies.contains(id));
     }
 
     /// The default checks of the lowest proxy that has any, if possible of one that is heard. They outlast its
@@ -234,11 +229,10 @@ impl Votes {
     pub fn voters(&self, now: Mono) -> impl Iterator<Item = Voter> {
         self.fresh(now).map(move |(id, peer)| Voter {
             id,
-            acts: peer.acts(),
+            acts: peer.acts,
             can_lead: peer
                 .unfit_since
                 .is_none_or(|since| now.since(since) < TAKEOVER_DELAY),
-            knows_fence: peer.minor >= KNOWS_FENCE,
             has_fence_command: peer.has_fence_command,
         })
     }
@@ -260,20 +254,11 @@ impl Votes {
         self.peers.contains_key(&id)
     }
 
-    /// What those whose votes count say of a backend. The `failed` of a proxy whose version lacks this one's `insight`
-    /// counts as this one would vote.
-    pub fn tally(&self, backend: BackendId, insight: Insight, now: Mono) -> Tally {
+    /// What those whose votes count say of a backend.
+    pub fn tally(&self, backend: BackendId, now: Mono) -> Tally {
         let mut tally = Tally::default();
         for (_, peer) in self.fresh(now) {
-            tally.add(
-                match peer.votes.get(&backend).copied().unwrap_or_default() {
-                    Verdict::Failed if insight.is_shared && peer.minor == 0 => Verdict::Unknown,
-                    Verdict::Failed if insight.is_full && peer.minor < KNOWS_NOT_ACCEPTING => {
-                        Verdict::NotAccepting
-                    }
-                    vote => vote,
-                },
-            );
+            tally.add(peer.votes.get(&backend).copied().unwrap_or_default());
         }
         tally
     }
@@ -288,8 +273,7 @@ impl Votes {
             || signs.any(|at| now.since(*at) < grace)
     }
 
-    /// Whether a proxy whose votes count has sessions at a backend in a protocol that `matters`. An older proxy does not
-    /// tell, and may have some.
+    /// Whether a proxy whose votes count has sessions at a backend in a protocol that `matters`.
     pub fn any_has_sessions(
         &self,
         backend: BackendId,
@@ -298,7 +282,7 @@ impl Votes {
     ) -> bool {
         self.fresh(now).any(|(_, peer)| {
             let mut protocols = peer.sessions.get(&backend).into_iter().flatten();
-            peer.minor < KNOWS_SESSIONS || protocols.any(|protocol| matters(protocol))
+            protocols.any(|protocol| matters(protocol))
         })
     }
 
@@ -317,13 +301,6 @@ impl Votes {
         self.fresh(now)
             .filter(move |(_, peer)| peer.votes.get(&backend) == Some(&Verdict::Failed))
             .map(move |(_, peer)| *peer.fence_delays.get(&backend)?)
-    }
-
-    /// Whether a proxy of 1.1.0 or before votes `failed`.
-    pub fn any_older_says_failed(&self, backend: BackendId, now: Mono) -> bool {
-        self.fresh(now).any(|(_, peer)| {
-            peer.minor < KNOWS_SESSIONS && peer.votes.get(&backend) == Some(&Verdict::Failed)
-        })
     }
 
     /// For each proxy whose votes count: its neighbours, and whether they have said that they are Homing.
@@ -383,33 +360,21 @@ mod tests {
         };
         votes.heard(proxy(1), &vote(Verdict::Failed), Mono(0));
         assert_eq!(
-            votes.tally(backend, Insight::default(), Mono(0)),
+            votes.tally(backend, Mono(0)),
             Tally::default(),
             "it has not said all yet"
         );
         votes.heard(proxy(1), &Line::Beat(1), Mono(10));
-        assert_eq!(votes.tally(backend, Insight::default(), Mono(10)), failed);
-        assert_eq!(
-            votes.tally(backend, Insight::default(), Mono(9 + FRESH)),
-            failed
-        );
+        assert_eq!(votes.tally(backend, Mono(10)), failed);
+        assert_eq!(votes.tally(backend, Mono(9 + FRESH)), failed);
         let silent = |votes: &Votes, now| votes.silent(FRESH, Mono(now)).collect::<Vec<_>>();
         assert_eq!(silent(&votes, 9 + FRESH), []);
         assert_eq!(silent(&votes, 10 + FRESH), [proxy(1)]);
-        assert_eq!(
-            votes.tally(backend, Insight::default(), Mono(10 + FRESH)),
-            Tally::default()
-        );
+        assert_eq!(votes.tally(backend, Mono(10 + FRESH)), Tally::default());
         votes.heard(proxy(1), &Line::Beat(2), Mono(11 + FRESH));
-        assert_eq!(
-            votes.tally(backend, Insight::default(), Mono(11 + FRESH)),
-            failed
-        );
+        assert_eq!(votes.tally(backend, Mono(11 + FRESH)), failed);
         votes.lost(proxy(1));
-        assert_eq!(
-            votes.tally(backend, Insight::default(), Mono(11 + FRESH)),
-            Tally::default()
-        );
+        assert_eq!(votes.tally(backend, Mono(11 + FRESH)), Tally::default());
         assert!(votes.has_voted(proxy(1)));
         votes.forget_strangers(&BTreeSet::new());
         assert!(!votes.has_voted(proxy(1)));
@@ -452,26 +417,18 @@ mod tests {
     }
 
     #[test]
-    fn an_earlier_release_cannot_tell_a_full_backend_from_a_dead_one() {
+    fn a_proxy_that_is_too_old_is_named_until_it_is_upgraded_stopped_or_removed() {
         let mut votes = Votes::default();
-        for (from, minor) in [(1, KNOWS_NOT_ACCEPTING - 1), (2, KNOWS_NOT_ACCEPTING)] {
-            let me = proxy(from);
-            for line in [
-                Line::Hello { minor, me },
-                vote(Verdict::Failed),
-                Line::Beat(0),
-            ] {
-                votes.heard(me, &line, Mono(0));
-            }
+        for n in 1..=3 {
+            let admitted = votes.admit(proxy(n), OLDEST_MINOR - 1, Mono(0));
+            assert_eq!(admitted, Err(HealthError::TooOld));
         }
-        for (is_full, expected) in [(false, (2, 0)), (true, (1, 1))] {
-            let insight = Insight {
-                is_full,
-                ..Insight::default()
-            };
-            let tally = votes.tally([10, 1, 0, 1].into(), insight, Mono(0));
-            assert_eq!((tally.failed, tally.not_accepting), expected);
-        }
+        let too_old = |votes: &Votes, now| Vec::from_iter(votes.too_old(Mono(now)));
+        assert_eq!(too_old(&votes, 0), [1, 2, 3].map(proxy));
+        assert_eq!(votes.admit(proxy(1), OLDEST_MINOR, Mono(0)), Ok(()));
+        votes.forget_strangers(&[proxy(1), proxy(3)].into());
+        assert_eq!(too_old(&votes, FRESH - 1), [proxy(3)]);
+        assert_eq!(too_old(&votes, FRESH), []);
     }
 
     #[test]
@@ -479,7 +436,7 @@ mod tests {
         let mut votes = Votes::default();
         let backend = [10, 1, 0, 1].into();
         let hello = Line::Hello {
-            minor: 0,
+            minor: OLDEST_MINOR,
             me: proxy(1),
         };
         for line in [
@@ -491,22 +448,16 @@ mod tests {
         ] {
             votes.heard(proxy(1), &line, Mono(0));
         }
-        assert_eq!(
-            votes.tally(backend, Insight::default(), Mono(0)),
-            Tally::default()
-        );
+        assert_eq!(votes.tally(backend, Mono(0)), Tally::default());
         votes.heard(proxy(1), &vote(Verdict::Good), Mono(0));
         assert_eq!(
-            votes.tally(backend, Insight::default(), Mono(0)),
+            votes.tally(backend, Mono(0)),
             Tally {
                 good: 1,
                 ..Tally::default()
             }
         );
         votes.heard(proxy(1), &Line::Gone(backend), Mono(0));
-        assert_eq!(
-            votes.tally(backend, Insight::default(), Mono(0)),
-            Tally::default()
-        );
+        assert_eq!(votes.tally(backend, Mono(0)), Tally::default());
     }
 }

@@ -7,13 +7,11 @@
 //! |---|---|
 //! | `default_check` | the checks that a witness takes from a proxy |
 //! | `exception` | why health does not restore the service at a backend |
-//! | `logins` | users' logins at a backend that rejects a check |
 //! | `fence` | the lines of the fence command |
 
 mod default_check;
 mod exception;
 mod fence;
-mod logins;
 #[cfg(test)]
 mod tests;
 
@@ -28,30 +26,13 @@ use crate::identity::BackendId;
 pub use default_check::{CheckTls, DefaultCheck};
 pub use exception::RecoveryException;
 pub use fence::{DelayReason, FenceDelay, FenceLock, FenceOutcome, FenceResult};
-pub use logins::UserLogins;
 
 /// Major version; another one is refused.
 pub const MAJOR: u32 = 1;
-/// Minor version; another one is understood.
+/// Minor version; a later one is understood.
 pub const MINOR: u32 = 7;
-/// Minor version from which on a proxy understands [`Line::Acts`].
-pub const KNOWS_ACTS: u32 = 1;
-/// Minor version from which on a proxy knows the fence command and its lines.
-pub const KNOWS_FENCE: u32 = 2;
-/// Minor version from which on a proxy knows [`Line::Checks`] and [`Line::Check`].
-pub const KNOWS_CHECKS: u32 = 3;
-/// Minor version from which on a proxy knows [`Verdict::NotAccepting`] and [`Line::Alive`].
-pub const KNOWS_NOT_ACCEPTING: u32 = 4;
-/// Minor version from which on a proxy knows [`Line::Sessions`].
-pub const KNOWS_SESSIONS: u32 = 5;
-/// Minor version from which on a proxy knows [`Line::FenceDelay`].
-pub const KNOWS_DELAYS: u32 = 6;
-/// The only minor version that decides by [`Line::Logins`].
-pub const NEEDS_LOGINS: u32 = 6;
-/// Minor version from which on a proxy knows [`Line::HasClients`].
-pub const KNOWS_CLIENTS: u32 = 6;
-/// Minor version from which on a proxy knows [`Line::Probing`].
-pub const KNOWS_PROBING: u32 = 7;
+/// The minor version of the previous release. A proxy with a lower one is refused: its votes mean something else.
+pub const OLDEST_MINOR: u32 = 7;
 /// Most bytes of a line, LF included.
 pub const MAX_LINE: usize = 1024;
 /// Most bytes of an error's text; the rest is cut off.
@@ -160,8 +141,6 @@ pub enum Line {
     Sessions(BackendId, BTreeSet<String>),
     /// Whether the sender's check fails at the login of a backend, and the sender probes its sessions there.
     Probing(BackendId, bool),
-    /// What has lately become of users' logins through the sender, at a backend that rejects its check.
-    Logins(BackendId, UserLogins),
     /// Why the sender does not yet agree to the fence command for a backend that fails. `None`: it does.
     FenceDelay(BackendId, Option<FenceDelay>),
     /// The sender says nothing of a backend any more.
@@ -175,11 +154,11 @@ pub enum Line {
         /// The sender's neighbours, and whether they have said that they are Homing: [`MAX_NEIGHBOURS`] at most.
         neighbours: Vec<(MemberId, bool)>,
     },
-    /// The sender has checks, and orders what follows from them; for those that have greeted with [`KNOWS_ACTS`].
+    /// The sender has checks, and orders what follows from them.
     Acts(bool),
     /// Whether the sender has listeners for clients. A witness has none.
     HasClients(bool),
-    /// Whether the sender acts and has a fence command; for those that have greeted with [`KNOWS_FENCE`].
+    /// Whether the sender acts and has a fence command.
     HasFenceCommand(bool),
     /// Which proxy may run the fence command.
     FenceLock(FenceLock),
@@ -204,6 +183,11 @@ pub enum HealthError {
     /// Another major version.
     #[error("version {0} of the health protocol, and not {MAJOR}")]
     OtherVersion(u32),
+    /// A minor version below [`OLDEST_MINOR`].
+    #[error(
+        "Homing 1.3 and earlier cannot exchange votes with this release: upgrade to 1.4.0 first"
+    )]
+    TooOld,
     /// A known word with wrong fields.
     #[error("wrong {0} line: {1}")]
     Wrong(&'static str, String),
@@ -248,11 +232,6 @@ impl Line {
                 out.extend_from_slice(b"PROBING");
                 address(backend.released_form(), out);
                 push(u64::from(*is_probing), out);
-            }
-            Line::Logins(backend, logins) => {
-                out.extend_from_slice(b"LOGINS");
-                address(backend.released_form(), out);
-                logins.write(out);
             }
             Line::FenceDelay(backend, delay) => {
                 out.extend_from_slice(b"FENCE-DELAY");
@@ -341,10 +320,6 @@ impl Line {
             "ALIVE" => Line::Alive(BackendId::new(fields.address()?), fields.flag()?),
             "SESSIONS" => Line::Sessions(BackendId::new(fields.address()?), fields.words()?),
             "PROBING" => Line::Probing(BackendId::new(fields.address()?), fields.flag()?),
-            "LOGINS" => Line::Logins(
-                BackendId::new(fields.address()?),
-                UserLogins::read(&mut fields)?,
-            ),
             "FENCE-DELAY" => Line::FenceDelay(
                 BackendId::new(fields.address()?),
                 FenceDelay::read(&mut fields)?,
@@ -377,10 +352,9 @@ impl Line {
     }
 }
 
-const WORDS: [&str; 19] = [
+const WORDS: [&str; 18] = [
     "PROBING",
     "CLIENTS",
-    "LOGINS",
     "FENCE-DELAY",
     "HOMING-HEALTH",
     "VOTE",

@@ -84,17 +84,6 @@ fn any_line() -> impl Strategy<Value = Line> {
             )
                 .prop_map(|(backend, protocols)| Line::Sessions(backend, protocols)),
             (
-                any::<(BackendId, bool)>(),
-                prop::collection::btree_set(any::<u32>(), 0..=UserLogins::ENOUGH)
-            )
-                .prop_map(|((backend, has_success), failing)| Line::Logins(
-                    backend,
-                    UserLogins {
-                        has_success,
-                        failing
-                    }
-                )),
-            (
                 any::<(BackendId, u32)>(),
                 prop::option::of(prop_oneof![
                     Just(DelayReason::Restart),

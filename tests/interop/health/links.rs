@@ -70,7 +70,7 @@ fn only_proxies_are_listened_to_and_only_in_their_own_name() {
         "VERSION\tdirector\t1\t9\n".to_owned(),
         // In the name of whom it speaks to, or of somebody else.
         greeting.clone(),
-        format!("HOMING-HEALTH\t1\t0\t{stranger}\t{RING_PORT}\n"),
+        format!("HOMING-HEALTH\t1\t7\t{stranger}\t{RING_PORT}\n"),
         format!("HOMING-HEALTH\t2\t0\t{other}\t{RING_PORT}\n"),
         "x".repeat(5000),
     ] {
@@ -80,8 +80,8 @@ fn only_proxies_are_listened_to_and_only_in_their_own_name() {
     }
     // One that is right has a vote as long as it is there.
     let mut stream = dial(other, own);
-    // It may be of an earlier version.
-    let hello = format!("HOMING-HEALTH\t1\t0\t{other}\t{RING_PORT}\n");
+    // It may be of a later version.
+    let hello = format!("HOMING-HEALTH\t1\t8\t{other}\t{RING_PORT}\n");
     let vote = format!("VOTE\t{first}\tfailed\t0\tby hand\nBEAT\t7\n");
     stream
         .write_all((hello.clone() + &vote).as_bytes())

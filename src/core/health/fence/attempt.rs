@@ -217,11 +217,9 @@ impl Health {
         });
     }
 
-    /// A proxy of an older version cannot confirm the lock, and never takes it. So it counts as confirming.
     fn is_lock_confirmed(&self, view: &View, now: Mono) -> bool {
         let voters = self.votes.voters(now);
-        let confirming =
-            voters.filter(|voter| !voter.knows_fence || self.fence.lock.is_confirmed_by(voter.id));
+        let confirming = voters.filter(|voter| self.fence.lock.is_confirmed_by(voter.id));
         confirming.count() + 1 >= self.quorum(view) as usize
     }
 

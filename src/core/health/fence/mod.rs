@@ -209,7 +209,7 @@ impl Health {
         };
         let mut voters = self.votes.voters(now);
         Some(holder) == self.me
-            || voters.any(|voter| voter.id == holder && voter.knows_fence)
+            || voters.any(|voter| voter.id == holder)
             || now < self.fence.lock.free_at()
     }
 

@@ -410,22 +410,6 @@ fn proxies_without_the_command_wait_for_one_that_has_it() {
 }
 
 #[test]
-fn proxies_of_an_older_version_only_vote() {
-    let mut world = World::new(3, 4, &policy());
-    world.nodes[0].is_old = true;
-    world.nodes[1].is_old = true;
-    world.nodes[2].health.set_policy(fencing());
-    world.run(5);
-    world.fail(1);
-    world.run(2 * SOON);
-    assert_eq!((world.runners(), world.request_count()), (vec![2], 0));
-    world.let_fence_succeed(1);
-    world.run(3);
-    assert_eq!((world.down(0), world.users(1)), (vec![1], 0));
-    assert_eq!(world.request_count(), world.nodes[2].requests.len());
-}
-
-#[test]
 fn a_reload_lets_the_command_go_on_unless_all_proxies_lose_it() {
     let mut world = hanging();
     world.nodes[0].health.set_policy(policy());

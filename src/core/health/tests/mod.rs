@@ -14,7 +14,7 @@ use super::floor::needed;
 use super::weights::{is_step, share};
 use super::*;
 use crate::ring::{Level, TierCommand};
-use homing_wire::health::{MINOR, RecoveryException, STEPS};
+use homing_wire::health::{RecoveryException, STEPS};
 use homing_wire::identity::BackendId;
 use homing_wire::line::Splitter;
 
@@ -96,8 +96,6 @@ struct Node {
     hung_sessions: BTreeSet<BackendId>,
     /// The second check fails at all backends.
     no_login: bool,
-    /// The proxy's version of the protocol is 1.0.
-    is_old: bool,
     /// The proxy's fence command does not end when it is killed.
     ignores_kills: bool,
     already_sent: BTreeMap<usize, AlreadySent>,
@@ -158,7 +156,6 @@ impl World {
             sessions: BTreeSet::new(),
             hung_sessions: BTreeSet::new(),
             no_login: false,
-            is_old: false,
             ignores_kills: false,
             already_sent: BTreeMap::new(),
             news: 0,
@@ -358,22 +355,15 @@ impl World {
                 continue;
             }
             let mut bytes = Vec::new();
-            let minor = if self.nodes[to].is_old { 0 } else { MINOR };
-            let is_old = self.nodes[from].is_old;
             let node = &mut self.nodes[from];
             node.already_sent
                 .entry(to)
-                .or_insert_with(|| AlreadySent::to(minor))
+                .or_default()
                 .say(&node.health, &mut bytes);
             let now = self.now;
             let health = &mut self.nodes[to].health;
             let fed = Splitter::default().feed(&bytes, 1024, |line| {
-                let line = match Line::parse(line).unwrap().unwrap() {
-                    Line::Acts(_) if minor == 0 => panic!("it does not know ACTS"),
-                    Line::Acts(_) if is_old => return,
-                    Line::Hello { me, .. } if is_old => Line::Hello { minor: 0, me },
-                    line => line,
-                };
+                let line = Line::parse(line).unwrap().unwrap();
                 health.heard(proxy(from), &line, now);
             });
             fed.unwrap();

@@ -2,7 +2,6 @@
 
 use super::fence::tier;
 use super::*;
-use homing_wire::health::{NEEDS_LOGINS, UserLogins};
 
 const KEPT_DOWN: &str = "down by health, and rejects a check that another backend has passed";
 
@@ -137,23 +136,4 @@ fn the_host_of_a_dormant_standby_proves_no_password() {
     (1..=2).for_each(|backend| world.reject(backend));
     world.run(SOON);
     assert_eq!(world.nodes[0].health.verdict(ip(1)).0, Verdict::Good);
-}
-
-#[test]
-fn only_a_proxy_of_1_3_0_is_told_of_logins() {
-    let mut world = tier(1, 2);
-    world.reject(1);
-    world.run(SOON);
-    let health = &mut world.nodes[0].health;
-    health.observe_logins(|_| UserLogins {
-        has_success: false,
-        failing: [7, 8, 9].into(),
-    });
-    for minor in [NEEDS_LOGINS - 1, NEEDS_LOGINS, MINOR] {
-        let mut bytes = Vec::new();
-        AlreadySent::to(minor).say(health, &mut bytes);
-        let lines = String::from_utf8(bytes).unwrap();
-        let is_told = lines.contains("LOGINS\t10.1.0.1\t0\t7 8 9\n");
-        assert_eq!(is_told, minor == NEEDS_LOGINS, "{lines}");
-    }
 }

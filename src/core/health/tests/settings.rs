@@ -19,25 +19,15 @@ fn only_tells() -> Policy {
 #[test]
 fn the_lowest_proxy_that_checks_and_acts_decides() {
     for idle in [only_tells(), without_checks()] {
-        for is_old in [[false; 3], [false, true, false], [true, false, false]] {
-            let mut world = World::new(3, 5, &policy());
-            for (node, is_old) in world.nodes.iter_mut().zip(is_old) {
-                node.is_old = is_old;
-            }
-            let says_nothing = is_old[0] && !idle.act;
-            if says_nothing {
-                // Its version cannot say that it does not act.
-                continue;
-            }
-            world.nodes[0].health.set_policy(idle.clone());
-            world.run(5);
-            world.fail(2);
-            world.run(SOON);
-            assert_eq!(world.down(0), [2], "{:?} {is_old:?}", idle.act);
-            assert!(world.nodes[0].requests.is_empty());
-            assert_eq!(world.nodes[1].requests.len(), 2);
-            assert_eq!(world.decision(1, 2), "down by health");
-        }
+        let mut world = World::new(3, 5, &policy());
+        world.nodes[0].health.set_policy(idle.clone());
+        world.run(5);
+        world.fail(2);
+        world.run(SOON);
+        assert_eq!(world.down(0), [2], "{:?}", idle.act);
+        assert!(world.nodes[0].requests.is_empty());
+        assert_eq!(world.nodes[1].requests.len(), 2);
+        assert_eq!(world.decision(1, 2), "down by health");
     }
 }
 

@@ -467,26 +467,6 @@ fn a_backend_that_is_enabled_before_its_next_probe_stays_up() {
 }
 
 #[test]
-fn an_enabled_backend_is_held_while_older_proxies_have_not_probed_it() {
-    let mut world = three();
-    world.nodes[1].is_old = true;
-    world.nodes[2].is_old = true;
-    world
-        .nodes
-        .iter_mut()
-        .for_each(|node| node.already_sent.clear());
-    world.fail(1);
-    world.run(SOON);
-    world.nodes[0].health.hold(ip(1));
-    world.carry_out(0, Request::Command(TierCommand::Up(ip(1))));
-    world.nodes[0].health.release(ip(1));
-    world.run(2);
-    assert_eq!(world.nodes[0].health.marks().get(ip(1)).kind, Kind::Held);
-    world.run(SOON);
-    assert_eq!(world.down(0), [1]);
-}
-
-#[test]
 fn a_return_that_lacks_a_quorum_is_named() {
     let mut world = World::new(2, 4, &policy());
     world.fail(1);
