@@ -106,7 +106,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: the ring cannot change the home of a user"
-          description: "A proxy has no state_path, or is Dovecot's director or an older Homing. Suspensions, migrations and standbys do not work. homing status names the proxy."
+          description: "A proxy has no state_path, or is Dovecot's director. Suspensions, migrations and standbys do not work. homing status names the proxy."
       - alert: HomingStateUnwritable
         expr: homing_state_unwritable == 1
         for: 5m
@@ -154,7 +154,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Proxy {{ $labels.instance }} and {{ $value }} others reject each other"
-          description: "homing status names them. Check the ring's secret or certificates, and the list of proxies."
+          description: "homing status names them. Check the ring's secret or certificates, the list of proxies, and their releases."
       - alert: HomingDoublePlacement
         expr: increase(homing_double_placements_total[10m]) > 0
         labels: {severity: warning}

@@ -95,8 +95,8 @@ pub enum MapAgreement {
 pub enum Unsupported {
     /// This proxy would forget it at a restart.
     NoStatePath(MemberId),
-    /// This proxy would not get the record.
-    OldProxy(MemberId),
+    /// This member is Dovecot's director, and would not get the record.
+    Dovecot(MemberId),
 }
 
 /// A proxy in a message. One without a ring has no address.
@@ -121,11 +121,11 @@ impl fmt::Display for Unsupported {
                     "{who} has no state_path: set it, and restart Homing there"
                 )
             }
-            Unsupported::OldProxy(id) => {
+            Unsupported::Dovecot(id) => {
                 let who = ProxyName(id);
                 write!(
                     f,
-                    "{who} is Dovecot or an older Homing: upgrade or remove it"
+                    "{who} is Dovecot's director: replace it by Homing, or remove it"
                 )
             }
         }

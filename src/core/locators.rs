@@ -32,7 +32,7 @@ impl LocatorState {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Locators {
     named: Arc<BTreeMap<BackendId, LocatorState>>,
-    older_proxy: Option<MemberId>,
+    dovecot: Option<MemberId>,
 }
 
 impl Locators {
@@ -64,18 +64,15 @@ impl Locators {
         found.map_or(BackendId::new(address), |(backend, _)| *backend)
     }
 
-    /// A neighbour that cannot dial the named backends of the list: Dovecot's director, or an older Homing.
-    pub fn older_proxy(&self) -> Option<MemberId> {
-        self.older_proxy
+    /// A neighbour that is Dovecot's director, and so cannot dial the named backends of the list.
+    pub fn dovecot(&self) -> Option<MemberId> {
+        self.dovecot
     }
 
-    /// Returns the locators, with this [`Locators::older_proxy`].
+    /// Returns the locators, with this [`Locators::dovecot`].
     #[must_use]
-    pub fn beside(self, older_proxy: Option<MemberId>) -> Locators {
-        Locators {
-            older_proxy,
-            ..self
-        }
+    pub fn beside(self, dovecot: Option<MemberId>) -> Locators {
+        Locators { dovecot, ..self }
     }
 }
 
@@ -83,7 +80,7 @@ impl FromIterator<(BackendId, LocatorState)> for Locators {
     fn from_iter<I: IntoIterator<Item = (BackendId, LocatorState)>>(named: I) -> Locators {
         Locators {
             named: Arc::new(BTreeMap::from_iter(named)),
-            older_proxy: None,
+            dovecot: None,
         }
     }
 }

@@ -48,6 +48,10 @@ impl Split {
                 Rejection::Unauthenticated,
                 "cannot be authenticated: check the ring's secret or certificates on both sides",
             ),
+            (
+                Rejection::TooOld,
+                "cannot join this ring with Homing 1.2 or earlier: upgrade to 1.4.0 first, or stop or remove the proxy",
+            ),
         ];
         kinds.into_iter().filter_map(|(kind, words)| {
             let of_kind = self.rejections.iter().filter(|(_, found)| **found == kind);

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use homing_core::moves::State;
 use homing_core::ring::{Input, Now};
-use homing_wire::ring::{MemberId, RingLevel};
+use homing_wire::ring::MemberId;
 
 use crate::node::Process;
 use crate::world::World;
@@ -47,7 +47,7 @@ pub enum Bug {
     LeaseOutlived,
     /// A roll call that has overtaken the user table counts like any other.
     ReverseCallConfirms,
-    /// A joining proxy says DONE before it has the table, as up to 1.2.1.
+    /// A joining proxy says DONE before it has the table.
     DoneAtOnce,
     /// Every proxy says that it began alone, so no clock counts as that of a ring.
     RingClockUnknown,
@@ -148,14 +148,6 @@ impl Bug {
                 }
                 Bug::JoinerWins if line == b"HOST-HAND-START\t0\n" => {
                     kept.extend_from_slice(b"HOST-HAND-START\t1\n");
-                }
-                Bug::DoneAtOnce if word == b"VERSION" => {
-                    let level = |level: RingLevel| format!("\thoming={}", level as u32);
-                    let line = String::from_utf8_lossy(line);
-                    kept.extend(
-                        line.replace(&level(RingLevel::OWN), &level(RingLevel::V16))
-                            .bytes(),
-                    );
                 }
                 Bug::RingClockUnknown if word == b"VERSION" => {
                     kept.extend_from_slice(line.trim_ascii_end());

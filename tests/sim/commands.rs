@@ -294,9 +294,9 @@ impl World {
         }
     }
 
-    /// Whether an older member passes moves on without their stamps. No rule then says which of two that cross wins.
+    /// Whether Dovecot passes moves on without their stamps. No rule then says which of two that cross wins.
     fn has_unstamped_moves(&self) -> bool {
-        self.options.old.is_some() || self.options.rolled_back.is_some()
+        self.options.old.is_some()
     }
 
     /// A USER-MOVE is written. If it is behind a later one, the two have crossed, as a command and a drain may.

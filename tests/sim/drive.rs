@@ -49,7 +49,7 @@ impl World {
             homes: node.homes_file.as_deref(),
         };
         let options = Options {
-            fencing: self.options.fencing && self.options.rolled_back != Some(n),
+            fencing: self.options.fencing && !self.options.is_dovecot(n),
             lacks_standby: self
                 .rules
                 .as_ref()
@@ -65,6 +65,10 @@ impl World {
         }
         self.read_rules(n, &mut process);
         prepare(&mut process);
+        if self.bug == Some(Bug::DoneAtOnce) {
+            // Only the successor in an upgrade holds no DONE back.
+            process.ring.restore_commands(Vec::new(), false);
+        }
         self.nodes[n].process = Some(process);
         say!(self, "[{n}] starts as {me:?}");
         self.adopt_sessions(n);

@@ -104,7 +104,7 @@ impl World {
 
     /// After every input: what the ring thread and the mail threads do with the lease.
     pub fn follow_lease(&mut self, n: usize) {
-        if !self.options.fencing || self.options.rolled_back == Some(n) {
+        if !self.options.fencing || self.options.is_dovecot(n) {
             return;
         }
         if !self.may_relay(n) {
@@ -158,7 +158,7 @@ impl World {
 
     /// A session begins: no other backend may get anything of this user any more.
     pub fn check_promise(&mut self, user: usize, backend: BackendId) {
-        if !self.options.fencing || self.options.rolled_back.is_some() {
+        if !self.options.fencing || self.options.old.is_some() {
             return;
         }
         let old = self

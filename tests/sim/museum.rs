@@ -55,7 +55,7 @@ fn b2012_no_connect() {
     assert!(!is_back_at_once(Some(Bug::NoConnect)));
 }
 
-/// Between Homing proxies the stamps of commands decide, so seeds do not find this bug. An older member sends none.
+/// Between Homing proxies the stamps of commands decide, so seeds do not find this bug. Dovecot sends none.
 #[test]
 fn b2010_joiner_wins() {
     let weight_after_restart = |bug| {
@@ -84,7 +84,7 @@ fn b2010_joiner_wins() {
     assert_eq!(weight_after_restart(Some(Bug::JoinerWins)), 10);
 }
 
-/// Only an older member needs DIRECTOR to be known as restarted. Without it, distant proxies keep the number of its
+/// Only Dovecot needs DIRECTOR to be known as restarted. Without it, distant proxies keep the number of its
 /// last command, and drop the next ones as duplicates.
 #[test]
 fn b2012_proxies_untold() {

@@ -204,10 +204,9 @@ impl World {
         }
     }
 
-    /// Towards a member that speaks an older version, and from it, both sides say that version: then
+    /// Towards a member that passes for Dovecot, and from it, both sides say Dovecot's version: then
     /// each writes what the other one can read. The ring's version is the lowest in a SYNC.
     fn age(&self, id: LinkId, bytes: Vec<u8>) -> Vec<u8> {
-        let bytes = self.roll_back(id, bytes);
         let (Some((old, minor)), Some(link)) = (self.options.old, self.links.get(&id)) else {
             return bytes;
         };

@@ -110,7 +110,7 @@ pub struct Options {
     pub command_every: u64,
     /// Commands that forget users without ending their sessions: removing and flushing backends.
     pub forced_commands: bool,
-    /// A member that speaks an older minor version.
+    /// A member that passes for Dovecot's director of this minor version. It has no extensions, and so no fencing.
     pub old: Option<(usize, u32)>,
     /// Flush scripts of which some never end.
     pub scripts_hang: bool,
@@ -126,10 +126,6 @@ pub struct Options {
     pub has_clients: bool,
     /// `director_fencing`.
     pub fencing: bool,
-    /// A proxy that has gone back to a Homing without roll calls, and so without fencing.
-    pub rolled_back: Option<usize>,
-    /// A proxy of release 1.2, which joins without holding DONE back.
-    pub level_16: Option<usize>,
     /// Of a hundred kicks this many take up to 45 s, in which their sessions go on.
     pub late_kicks: u64,
     /// The second tag has a standby.
@@ -148,6 +144,10 @@ pub struct Options {
 }
 
 impl Options {
+    pub fn is_dovecot(&self, node: usize) -> bool {
+        self.old.is_some_and(|(dovecot, _)| dovecot == node)
+    }
+
     pub fn draw(rng: &mut Rng) -> Options {
         let proxies = rng.pick(&[1, 2, 2, 3, 3, 3, 4, 5, 10]);
         let strict = rng.percent(25);
@@ -209,8 +209,6 @@ impl Options {
             proxied: 0,
             has_clients: false,
             fencing: false,
-            rolled_back: None,
-            level_16: None,
             late_kicks: 0,
             has_standby: false,
             lacks_standby: false,

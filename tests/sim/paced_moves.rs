@@ -74,8 +74,7 @@ impl Rack {
     /// Gives the commands of `homing backend drain RANGE`, each backend's at another proxy.
     fn drain(&mut self, is_paced: bool, seconds: u32) {
         let proxies = self.world.options.proxies;
-        let askers =
-            Vec::from_iter((0..proxies).filter(|&n| self.world.options.level_16 != Some(n)));
+        let askers = Vec::from_iter((0..proxies).filter(|&n| !self.world.options.is_dovecot(n)));
         for is_deferred in [true, false] {
             for (&backend, &n) in self.backends.iter().zip(askers.iter().cycle()) {
                 let is_there = |user: &&usize| self.world.known_at(0, **user).unwrap().0 == backend;
@@ -135,7 +134,6 @@ fn rebalance(rate: NonZeroU32, seconds: u32) -> Request {
     )
 }
 
-/// The rack has more backends than release 1.2 has room for drains.
 #[test]
 fn the_drain_of_a_rack_and_its_refill_are_spread_over_their_time() {
     for fencing in [false, true] {
@@ -175,7 +173,7 @@ fn the_limit_holds_unless_the_pace_is_given_and_every_proxy_allows_it() {
         ("a flush script", true, |options| {
             options.flush_script = true
         }),
-        ("release 1.2", true, |options| options.level_16 = Some(1)),
+        ("Dovecot", true, |options| options.old = Some((1, 9))),
     ];
     for (name, is_paced, change) in cases {
         let mut rack = Rack::new(|options| {

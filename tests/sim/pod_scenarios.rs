@@ -203,10 +203,10 @@ fn a_removed_backend_loses_its_address() {
 }
 
 #[test]
-fn an_older_neighbour_is_named_and_the_others_follow_a_change() {
+fn dovecots_director_is_named_and_the_others_follow_a_change() {
     let mut world = calm(3, false);
     world.stop(2, false);
-    world.options.rolled_back = Some(2);
+    world.options.old = Some((2, 9));
     world.boot(2);
     world.pods.resolvers.insert(2, Resolver::Silent);
     world.pass_with_lookups(20 * SECOND);

@@ -71,7 +71,6 @@ impl RuleFiles {
             rule
         };
         ConfiguredRules {
-            was_taken_for_witness: false,
             service: if is_witness {
                 Service::Witness
             } else {

@@ -1,12 +1,11 @@
-//! With fencing, a sick proxy is no worse than a dead one. It restarts again and again, or is of an older version.
+//! With fencing, a sick proxy is no worse than a dead one. It restarts again and again, or is Dovecot's director.
 
 use homing_core::UserHash;
 use homing_core::ring::{Request, TierCommand};
-use homing_wire::ring::RingLevel;
+use homing_wire::ring::MINOR;
 
 use crate::faults::Cure;
 use crate::fencing::{assert_serving, calm};
-use crate::net::LinkId;
 use crate::node::backend_ip;
 use crate::options::{MS, Options, SECOND};
 use crate::report::Report;
@@ -64,26 +63,10 @@ impl World {
         self.after(down + up, Event::Cure(Cure::Relapse(crashes)));
     }
 
-    /// On the connections of a proxy that has gone back, both sides announce its level of extensions.
-    pub fn roll_back(&self, id: LinkId, bytes: Vec<u8>) -> Vec<u8> {
-        let rolled_back = self.options.rolled_back.zip(Some(RingLevel::V4));
-        let older = rolled_back.or(self.options.level_16.zip(Some(RingLevel::V16)));
-        let (Some((old, its_level)), Some(link)) = (older, self.links.get(&id)) else {
-            return bytes;
-        };
-        if link.ends.iter().all(|end| end.at.node != old) {
-            return bytes;
-        }
-        let text = String::from_utf8(bytes).expect("no intruder in these rings");
-        let level = |level: RingLevel| format!("\thoming={}", level as u32);
-        text.replace(&level(RingLevel::OWN), &level(its_level))
-            .into_bytes()
-    }
-
-    /// Restarts a proxy as an older version, or as today's.
-    fn install(&mut self, node: usize, is_older: bool) {
+    /// Restarts a proxy as Dovecot's director, or as Homing.
+    fn install(&mut self, node: usize, is_dovecot: bool) {
         self.stop(node, false);
-        self.options.rolled_back = is_older.then_some(node);
+        self.options.old = is_dovecot.then_some((node, MINOR));
         self.boot(node);
     }
 
@@ -229,16 +212,16 @@ fn lost_roll_calls_do_not_prolong_a_move() {
 }
 
 #[test]
-fn the_majority_serves_beside_an_older_proxy_and_names_it() {
-    for (proxies, older) in [(3, 0), (3, 2), (5, 3)] {
+fn the_majority_serves_beside_dovecot_and_names_it() {
+    for (proxies, dovecot) in [(3, 0), (3, 2), (5, 3)] {
         let mut world = calm(proxies);
-        let others: Vec<usize> = (0..proxies).filter(|&node| node != older).collect();
+        let others: Vec<usize> = (0..proxies).filter(|&node| node != dovecot).collect();
         let user = world.new_user();
         world.login(others[0], 0, user);
-        world.install(older, true);
+        world.install(dovecot, true);
         assert_serving(&mut world, &others, 60);
         for &node in &others {
-            assert_eq!(world.unfenced_at(node), [older], "at [{node}]");
+            assert_eq!(world.unfenced_at(node), [dovecot], "at [{node}]");
         }
 
         assert!(world.move_away(others[0], user));
@@ -249,13 +232,13 @@ fn the_majority_serves_beside_an_older_proxy_and_names_it() {
         }
 
         // A proxy that is away may still serve.
-        world.stop(older, false);
+        world.stop(dovecot, false);
         assert_serving(&mut world, &others, 60);
-        assert_eq!(world.unfenced_at(others[0]), [older]);
+        assert_eq!(world.unfenced_at(others[0]), [dovecot]);
 
-        world.install(older, false);
+        world.install(dovecot, false);
         assert_serving(&mut world, &others, 10);
-        assert!(world.may_relay(older));
+        assert!(world.may_relay(dovecot));
         for node in 0..proxies {
             assert!(world.unfenced_at(node).is_empty(), "at [{node}]");
         }
@@ -263,7 +246,7 @@ fn the_majority_serves_beside_an_older_proxy_and_names_it() {
 }
 
 #[test]
-fn beside_an_older_proxy_others_restart_and_die_as_usual() {
+fn beside_dovecot_others_restart_and_die_as_usual() {
     let mut world = calm(3);
     world.install(2, true);
     assert_serving(&mut world, &[0, 1], 10);
@@ -278,7 +261,7 @@ fn beside_an_older_proxy_others_restart_and_die_as_usual() {
 }
 
 #[test]
-fn a_proxy_that_is_cut_off_is_fenced_beside_an_older_one_too() {
+fn a_proxy_that_is_cut_off_is_fenced_beside_dovecot_too() {
     let mut world = calm(3);
     world.install(2, true);
     assert_serving(&mut world, &[0, 1], 10);
@@ -288,7 +271,7 @@ fn a_proxy_that_is_cut_off_is_fenced_beside_an_older_one_too() {
 }
 
 #[test]
-fn the_removal_of_an_older_proxy_restores_the_promise() {
+fn the_removal_of_dovecot_restores_the_promise() {
     let mut world = calm(3);
     world.install(2, true);
     assert_serving(&mut world, &[0, 1], 10);

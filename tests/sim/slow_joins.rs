@@ -1,5 +1,5 @@
 //! A proxy starts behind a link that is slow, or that loses large packets. The ring that has worked without it goes on
-//! placing and moving users, and takes it in when it has the table. S1 holds throughout, also beside release 1.2.
+//! placing and moving users, and takes it in when it has the table. S1 holds throughout, also beside Dovecot.
 
 use homing_core::UserHash;
 use homing_core::ring::{Request, TierCommand};
@@ -50,8 +50,8 @@ enum Scenario {
     WrongMtuAtLeft,
     /// The same with TLS, so that these two never greet each other.
     HangingTlsAtLeft,
-    /// The proxy, or another one, is of release 1.2. New users may wait.
-    SlowBesideOlder,
+    /// The proxy, or another one, is Dovecot's director. New users may wait.
+    SlowBesideDovecot,
 }
 
 const SCENARIOS: [Scenario; 7] = [
@@ -61,7 +61,7 @@ const SCENARIOS: [Scenario; 7] = [
     Scenario::WrongMtuOutbound,
     Scenario::WrongMtuAtLeft,
     Scenario::HangingTlsAtLeft,
-    Scenario::SlowBesideOlder,
+    Scenario::SlowBesideDovecot,
 ];
 
 struct SlowJoin<'a> {
@@ -88,7 +88,7 @@ impl SlowJoin<'_> {
         self.spoil_links();
         self.world.boot(self.joiner);
         match self.scenario {
-            Scenario::SlowBesideOlder => self.move_users(4 * TABLE_TIME, |_, _| None),
+            Scenario::SlowBesideDovecot => self.move_users(4 * TABLE_TIME, |_, _| None),
             Scenario::Slow => self.watch(LONG_MOVE_TIME, absence == LONG_ABSENCE),
             _ => self.stay_sick(absence),
         }
@@ -116,7 +116,7 @@ impl SlowJoin<'_> {
         let both_ways = |&other: &usize| [(other, joiner), (joiner, other)];
         let others = self.majority.iter();
         match self.scenario {
-            Scenario::Slow | Scenario::SlowBesideOlder => topology.narrow.extend([joiner]),
+            Scenario::Slow | Scenario::SlowBesideDovecot => topology.narrow.extend([joiner]),
             Scenario::WrongMtu => topology.loses_large.extend(others.flat_map(both_ways)),
             Scenario::WrongMtuInbound => {
                 let inbound = others.map(|&other| (other, joiner));
@@ -274,7 +274,7 @@ pub fn run(seed: u64, bug: Option<Bug>, print: bool) -> Outcome {
     let options = Options {
         fencing,
         strict: !fencing,
-        level_16: (scenario == Scenario::SlowBesideOlder).then(|| rng.index(proxies)),
+        old: (scenario == Scenario::SlowBesideDovecot).then(|| (rng.index(proxies), 9)),
         users: USERS,
         proxied: if fencing { 100 } else { 50 },
         login_every: 500 * MS,

@@ -77,7 +77,7 @@ pub struct Fencing {
     pub proxies_awaited: Vec<String>,
     /// Users whose moves wait.
     pub moves_held: usize,
-    /// Proxies that serve without a lease: older ones, and those with fencing off. They make the promise void.
+    /// Proxies that serve without a lease: Dovecot's, and those with fencing off. They make the promise void.
     #[serde(rename = "directors_unfenced")]
     #[schemars(with = "Vec<String>")]
     pub proxies_unfenced: Vec<MemberId>,

@@ -50,8 +50,7 @@ pub(super) fn secret_fault(error: &Error) -> Option<&'static str> {
 
 /// What it means that a dialler misses its subject in the certificate of a named proxy.
 pub(super) fn name_fault(error: &Error) -> Option<&'static str> {
-    let cause = "it expects another proxy here: its DNS response is stale, or it lists addresses. An older Homing \
-                 does, and cannot be in a ring of named proxies";
+    let cause = "it expects another proxy here: its DNS response is stale, or it lists addresses";
     (*error == Error::AlertReceived(AlertDescription::BadCertificate)).then_some(cause)
 }
 

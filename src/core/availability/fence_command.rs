@@ -55,10 +55,11 @@ fn of_backend(id: BackendId, status: &FenceStatus) -> Objection {
 
 fn of_proxies(proxies: &[MemberId]) -> Option<Objection> {
     let all: Vec<String> = proxies.iter().map(MemberId::to_string).collect();
-    (!all.is_empty()).then(|| Objection { kind: ObjectionKind::Hazard,
+    (!all.is_empty()).then(|| Objection {
+        kind: ObjectionKind::Hazard,
         everybody: CanLogIn::Yes,
         text: format!(
-            "health_fence_command is missing at {}: set it at all proxies, and upgrade those that are too old for it",
+            "health_fence_command is missing at {}: set it at all proxies",
             names(&all)
         ),
         look: HEALTH,

@@ -13,8 +13,8 @@ pub fn of_locators(snapshot: &Snapshot) -> Vec<Objection> {
         text: format!("named backends: {text}"),
         look,
     };
-    let older = locators.older_proxy().map(LocatorEvent::OlderProxy);
-    let older = older.map(|event| objection(event.to_string(), RING));
+    let dovecot = locators.dovecot().map(LocatorEvent::Dovecot);
+    let dovecot = dovecot.map(|event| objection(event.to_string(), RING));
     let is_lost = |backend: &BackendView| backend.locator.is_none() && !backend.shown.down;
     let lost = names(snapshot, is_lost).map(|names| {
         let text = format!("no address is known for {names}: logins there fail. Check DNS");
@@ -27,7 +27,7 @@ pub fn of_locators(snapshot: &Snapshot) -> Vec<Objection> {
             format!("logins at {names} wait until all proxies have confirmed the new address");
         objection(text, RING)
     });
-    [older, lost, changing].into_iter().flatten().collect()
+    [dovecot, lost, changing].into_iter().flatten().collect()
 }
 
 /// The first backends that are meant, and the number of the others. `None`: none is, or this proxy is still joining.

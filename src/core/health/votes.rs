@@ -108,7 +108,7 @@ impl Votes {
         Ok(())
     }
 
-    /// The proxies that [`Votes::admit`] refuses. They are dialled every few seconds, so one that has stopped drops out.
+    /// The proxies that [`Votes::admit`] refuses. All are dialled every 2 s, so one that has stopped drops out.
     pub fn too_old(&self, now: Mono) -> impl Iterator<Item = MemberId> {
         let refused = self.too_old.iter();
         refused.filter_map(move |(id, at)| (now.since(*at) < FRESH).then_some(*id))

@@ -106,13 +106,15 @@ pub struct Member {
     rejection: Option<(Rejection, Mono)>,
 }
 
-/// Why a proxy that answers our dial does not become a neighbour.
+/// Why a proxy that answers does not become a neighbour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rejection {
     /// The proxy has proved who it is, and does not list us or rejects our certificate.
     RefusesUs,
     /// The proxy has not proved who it is: its secret is another one, its certificate is invalid, or it knows no names.
     Unauthenticated,
+    /// The proxy runs a release that cannot be in this ring.
+    TooOld,
 }
 
 impl Member {

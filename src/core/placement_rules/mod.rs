@@ -19,7 +19,7 @@ pub mod meaning;
 mod messages;
 mod standbys;
 
-use homing_wire::ring::{MemberId, PlacementRule, RulesLine, Stance};
+use homing_wire::ring::{MemberId, PlacementRule, Stance};
 
 pub use messages::{Difference, Obstacle, Reason, Refusal, RulesEvent};
 pub use standbys::StandbyDispute;
@@ -41,8 +41,6 @@ pub enum Service {
 pub struct ConfiguredRules {
     /// Which clients the process serves.
     pub service: Service,
-    /// Release 1.2 took a proxy with this file for a witness, so it may have served by other rules than the others.
-    pub was_taken_for_witness: bool,
     /// The rules that apply to those clients.
     pub rules: Vec<PlacementRule>,
 }
@@ -106,16 +104,10 @@ impl Peer {
     }
 }
 
-/// What a witness or a proxy that stops adds to its line, so that [`may_hide_rules`] does not apply. No proxy that
-/// serves has this rule, so it is never a difference.
+/// What a witness or a proxy that stops adds to its line. Without it, release 1.4.0 would take the line for one that
+/// hides rules, and might serve by other ones. No proxy that serves has this rule, so it is never a difference.
 pub(crate) fn no_clients() -> PlacementRule {
     PlacementRule::new("clients", 0, "none")
-}
-
-/// Whether `line` may be that of a proxy of release 1.2 that has served while it took itself for a witness.
-pub(crate) fn may_hide_rules(line: &RulesLine) -> bool {
-    let is_of_witness = |rule: &PlacementRule| rule.setting == "director_user_expire";
-    line.stance == Stance::Uninvolved && line.rules.iter().all(is_of_witness)
 }
 
 fn find<'r>(setting: &str, rules: &'r [PlacementRule]) -> Option<&'r PlacementRule> {

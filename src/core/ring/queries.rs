@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::driver::{ConnId, Output, QueryEvent, QueryInput};
 use super::mesh::{Mesh, PeerConnection};
 use crate::Mono;
-use homing_wire::ring::{AnswerPart, Command, MemberId, Query, QueryId, RingLevel, Segment};
+use homing_wire::ring::{AnswerPart, Command, MemberId, Query, QueryId, Segment};
 
 /// How long the way back is remembered: longer than an asker waits.
 const ROUTE_LIFETIME: Duration = Duration::from_secs(5);
@@ -88,9 +88,7 @@ impl Queries {
         }
         let may_read = |member| {
             !mesh.has_connection(|peer| {
-                peer.member() == Some(member)
-                    && !peer.awaits_version()
-                    && !peer.knows(RingLevel::QUERY)
+                peer.member() == Some(member) && !peer.awaits_version() && !peer.is_homing()
             })
         };
         let members = mesh
@@ -192,7 +190,7 @@ fn ask_self(number: u64, question: &[u8], mesh: &mut Mesh) {
 }
 
 fn reads_queries(peer: &PeerConnection) -> bool {
-    peer.is_established() && peer.knows(RingLevel::QUERY)
+    peer.is_established() && peer.is_homing()
 }
 
 /// Passes a query on to all but its sender, and has the driver answer it.

@@ -25,8 +25,6 @@ pub struct HandedSocket {
 pub struct UnderMaster {
     /// The kinds of the master's sockets.
     kinds: Vec<ListenerKind>,
-    /// Release 1.2 went by the file's tables, and took this proxy for a witness.
-    pub(crate) was_taken_for_witness: bool,
 }
 
 fn has_no_clients(kind: ListenerKind) -> bool {
@@ -60,10 +58,7 @@ pub(crate) fn follow_master(
         Sockets::HandedOver(handed) => (handed.iter().map(|one| one.kind).collect(), Some(handed)),
         Sockets::Unseen => (vec![ListenerKind::Login], None),
     };
-    config.under_master = Some(UnderMaster {
-        kinds,
-        was_taken_for_witness: config.is_witness(),
-    });
+    config.under_master = Some(UnderMaster { kinds });
     config.listeners.retain(|table| !table.kind.is_proxied());
     // One table can make several listeners.
     for same in tables.chunk_by(|one, next| one.at == next.at) {

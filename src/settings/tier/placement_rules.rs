@@ -35,7 +35,6 @@ impl Config {
     /// The placement rules that apply to this configuration's listeners.
     pub fn placement_rules(&self) -> ConfiguredRules {
         let service = self.role();
-        let master = self.under_master.as_ref();
         let rule = |spec: &Spec| {
             let rule = spec.rule.filter(|rule| match rule.scope {
                 RuleScope::Mail => serves_mail(self),
@@ -47,7 +46,6 @@ impl Config {
         };
         ConfiguredRules {
             service,
-            was_taken_for_witness: master.is_some_and(|master| master.was_taken_for_witness),
             rules: TABLE.iter().filter_map(rule).collect(),
         }
     }

@@ -88,8 +88,8 @@ pub struct HomesRound {
     pub differs: Option<MemberId>,
     /// The first proxy without `state_path`.
     pub lacks_state: Option<MemberId>,
-    /// The first proxy that was met and does not know the line.
-    pub is_old: Option<MemberId>,
+    /// The first Dovecot director that was met. It does not know the line.
+    pub dovecot: Option<MemberId>,
     /// The questions, which take [`ROOM_FOR_QUESTIONS`] at most.
     pub questions: Vec<HomeQuestion>,
 }
@@ -172,7 +172,7 @@ impl HomesRound {
         };
         let flags = fields.u32("flags")?;
         let mut named = |bit: u32| (flags & bit != 0).then(|| fields.proxy()).transpose();
-        let (differs, lacks_state, is_old) = (named(1)?, named(2)?, named(4)?);
+        let (differs, lacks_state, dovecot) = (named(1)?, named(2)?, named(4)?);
         let (mut questions, mut room) = (Vec::new(), ROOM_FOR_QUESTIONS);
         while !fields.is_over() {
             let question = HomeQuestion::read(&mut fields)?;
@@ -189,7 +189,7 @@ impl HomesRound {
             digest,
             differs,
             lacks_state,
-            is_old,
+            dovecot,
             questions,
         })
     }
@@ -204,7 +204,7 @@ impl HomesRound {
             Some(digest) => push_field(digest, out),
             None => out.push(b'\t'),
         }
-        let named = [self.differs, self.lacks_state, self.is_old];
+        let named = [self.differs, self.lacks_state, self.dovecot];
         let bits = named.iter().zip([1, 2, 4]).filter(|it| it.0.is_some());
         let flags =
             bits.map(|it| it.1).sum::<u32>() + u32::from(self.ends_sessions) * ENDS_SESSIONS;

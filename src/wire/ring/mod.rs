@@ -113,7 +113,7 @@ pub struct Origin {
 /// A user hash on the wire. 0 would abort a Dovecot director that reads it.
 pub type Hash = NonZeroU32;
 
-/// How a proxy joins its ring. A peer below [`RingLevel::HELD_DONE`] does not say.
+/// How a proxy joins its ring. Dovecot's director does not say.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JoinKind {
     /// The ring may stay closed past the proxy. It answers lookups once it has the backends.
@@ -231,7 +231,7 @@ pub enum Command<'a> {
         number: u32,
         /// Who and what, for people.
         text: Cow<'a, [u8]>,
-        /// The command as it was typed. Releases up to 1.0.0 ignore the field, and do not pass it on.
+        /// The command as it was typed.
         invocation: Option<Box<Invocation>>,
     },
     /// `DRAIN`: a backend's users leave it, or no longer.
@@ -379,7 +379,7 @@ pub enum Broadcast<'a> {
         hash: Hash,
         /// The user's new backend.
         backend: BackendId,
-        /// As [`Moved::stamp`]. Lines of older proxies have none, and none is written to them.
+        /// As [`Moved::stamp`]. Dovecot's lines have none, and none is written to it.
         stamp: Option<u64>,
     },
     /// End the sessions of this user name.

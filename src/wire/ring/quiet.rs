@@ -1,7 +1,7 @@
 //! QUIET and QUIET-IF: what a proxy asks the others before sessions end gracefully.
 
 use super::fields::Fields;
-use super::{Command, RingError, RingLevel};
+use super::{Command, RingError};
 
 /// What a user must pass at each proxy to stay in a [`Command::Quiet`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -22,14 +22,6 @@ pub enum QuietTest {
 }
 
 impl QuietTest {
-    /// The level of extensions that a peer needs for it.
-    pub fn level(self) -> RingLevel {
-        match self {
-            QuietTest::Silence => RingLevel::QUIET,
-            _ => RingLevel::QUIET_IF,
-        }
-    }
-
     /// The two fields of QUIET-IF. `None`: the line is QUIET.
     pub(super) fn fields(self) -> Option<[u32; 2]> {
         match self {

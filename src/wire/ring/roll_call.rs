@@ -40,8 +40,8 @@ pub enum Attendance {
     Busy,
     /// The proxy has not seen the line, and may still hold a lease.
     Leased,
-    /// The proxy is in the ring, but is too old for roll calls. The line has gone round it.
-    Older,
+    /// The proxy is Dovecot's director, which knows no roll calls. The line has gone round it.
+    Dovecot,
 }
 
 /// What a roll call adds to a proxy's [`Attendance`].
@@ -68,7 +68,7 @@ pub struct RollEntry {
     pub proxy: Fingerprint,
     /// Whether the line has passed the proxy.
     pub attendance: Attendance,
-    /// Older proxies drop it, together with [`RollFlags::has_remarks`].
+    /// What the roll call adds to that, if it has [`RollFlags::has_remarks`].
     pub remark: Option<Remark>,
 }
 
@@ -93,7 +93,7 @@ pub struct RollFlags {
     pub caller_has_left: bool,
     /// A proxy waits for the old sessions of a tag that changes between its primaries and its standby.
     pub switching: bool,
-    /// The caller asks for a lease, and all proxies so far have added their remarks. Older ones drop the flag.
+    /// The caller asks for a lease, so each proxy adds its remarks.
     pub has_remarks: bool,
     /// Sessions that the line does not list may outlast all leases that it lists.
     pub has_lasting_sessions: bool,
@@ -118,7 +118,7 @@ pub struct RollCall {
     pub proxies: Vec<RollEntry>,
     /// Users whose sessions a proxy is still ending; at most [`MAX_ROLL_USERS`].
     pub ending: Vec<Hash>,
-    /// The line goes leftwards round an older proxy, for at most this many more hops.
+    /// The line goes leftwards round Dovecot's director, for at most this many more hops.
     pub detour: Option<u8>,
     /// In a ring of names: the caller's process.
     pub process: Option<ProcessToken>,
@@ -195,18 +195,6 @@ impl RollFlags {
 }
 
 impl RollCall {
-    /// The line as a proxy below [`super::RingLevel::REMARKS`] can read it.
-    pub fn without_remarks(mut self) -> RollCall {
-        self.flags.has_remarks = false;
-        self.detour = None;
-        self.proxies
-            .retain(|entry| entry.attendance != Attendance::Older);
-        for entry in &mut self.proxies {
-            entry.remark = None;
-        }
-        self
-    }
-
     pub(super) fn read(fields: Fields<'_>) -> Result<RollCall, RingError> {
         let mut fields = fields.at_least(5)?;
         let mut call = RollCall {
@@ -240,7 +228,7 @@ impl RollCall {
             b'p' => Attendance::Present,
             b'b' => Attendance::Busy,
             b'l' => Attendance::Leased,
-            b'o' => Attendance::Older,
+            b'o' => Attendance::Dovecot,
             b'h' if remark.is_none() => {
                 self.detour = Some(u8::try_from(number).ok()?);
                 return Some(());
@@ -275,7 +263,7 @@ impl RollCall {
                 Attendance::Present => b"\tp",
                 Attendance::Busy => b"\tb",
                 Attendance::Leased => b"\tl",
-                Attendance::Older => b"\to",
+                Attendance::Dovecot => b"\to",
             };
             push_field(prefix, entry.proxy.0.into(), out);
             out.extend(entry.remark.map(Remark::letter));

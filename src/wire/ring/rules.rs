@@ -28,7 +28,7 @@ pub struct PlacementRule {
 /// What a proxy does by its rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Stance {
-    /// Nobody waits for the process: it is a witness, has stopped, or goes on with a difference from release 1.2.
+    /// Nobody waits for the process: it is a witness, or has stopped.
     Uninvolved,
     /// An operator has drained the proxy, and no client is left.
     Drained,

@@ -48,27 +48,38 @@ impl Command<'_> {
     /// The lowest level of Homing's extensions that a peer must have announced.
     pub fn min_level(&self) -> RingLevel {
         match self {
-            Command::HandUsers(_) | Command::Users(_) | Command::Ask { .. } => RingLevel::USERS,
-            Command::Broadcast(_, Broadcast::RingOpen(_))
+            Command::HandUsers(_)
+            | Command::Users(_)
+            | Command::Ask { .. }
+            | Command::Broadcast(_, Broadcast::RingOpen(_))
             | Command::BackendGone { .. }
             | Command::Joined { .. }
             | Command::Ordered { .. }
             | Command::Drain(_)
-            | Command::Settings(_) => RingLevel::STAMPS,
-            Command::Peek { .. } | Command::Unplaced { .. } => RingLevel::PEEK,
-            Command::Quiet { test, .. } => test.level(),
-            Command::NotAsked { .. } => RingLevel::QUIET,
-            Command::Moved(_) | Command::Roll(_) | Command::Via(_) => RingLevel::ROLL,
-            Command::Query(_) | Command::Answer(_) => RingLevel::QUERY,
-            Command::Keepalive => RingLevel::KEEPALIVE,
-            Command::AskFirst | Command::MayMove(_) => RingLevel::TASKS,
-            Command::Evacuation(_) => RingLevel::EVACUATIONS,
-            Command::Pace(_) => RingLevel::PACE,
-            Command::Record(_) | Command::Homes(_) => RingLevel::HOMES,
-            Command::Login(_) => RingLevel::LOGINS,
-            Command::Rules(_) => RingLevel::RULES,
-            Command::Locate(_) | Command::Voters(_) | Command::Ballot(_) => RingLevel::NAMES,
-            Command::Home(_) | Command::HomeSums(_) => RingLevel::HOME_RECORDS,
+            | Command::Settings(_)
+            | Command::Peek { .. }
+            | Command::Unplaced { .. }
+            | Command::Quiet { .. }
+            | Command::NotAsked { .. }
+            | Command::Moved(_)
+            | Command::Roll(_)
+            | Command::Via(_)
+            | Command::Query(_)
+            | Command::Answer(_)
+            | Command::Keepalive
+            | Command::AskFirst
+            | Command::MayMove(_)
+            | Command::Evacuation(_)
+            | Command::Pace(_)
+            | Command::Record(_)
+            | Command::Homes(_)
+            | Command::Login(_)
+            | Command::Rules(_)
+            | Command::Locate(_)
+            | Command::Voters(_)
+            | Command::Ballot(_)
+            | Command::Home(_)
+            | Command::HomeSums(_) => RingLevel::HOMING,
             _ => RingLevel::Dovecot,
         }
     }
@@ -243,7 +254,7 @@ impl Broadcast<'_> {
             Broadcast::Host(host) => push_stamps(host, start, versions, out),
             Broadcast::UserMove {
                 stamp: Some(stamp), ..
-            } if versions.level >= RingLevel::ROLL => push_field(*stamp, out),
+            } if versions.level >= RingLevel::HOMING => push_field(*stamp, out),
             _ => {}
         }
     }
@@ -419,7 +430,7 @@ fn push_stamps(host: &Host<'_>, start: usize, versions: Versions, out: &mut Vec<
     let whole = versions.ring >= MINOR_TAGS && versions.peer >= MINOR_TAGS;
     let Some(stamps) = host
         .stamps
-        .filter(|_| versions.level >= RingLevel::STAMPS && whole)
+        .filter(|_| versions.level >= RingLevel::HOMING && whole)
     else {
         return;
     };

@@ -461,7 +461,7 @@ impl World<'_> {
         let versions = Versions {
             peer: 9,
             ring: 9,
-            level: RingLevel::V4,
+            level: RingLevel::OWN,
         };
         let mut bytes = Vec::new();
         for command in commands {

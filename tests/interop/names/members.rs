@@ -428,7 +428,7 @@ fn the_log_names_programs_that_cannot_be_in_the_ring() {
     let named = tier.start(1, 11);
     for (version, cause) in [
         ("", "it is Dovecot's director"),
-        ("\thoming=8", "it is an older Homing"),
+        ("\thoming=8", "upgrade to 1.4.0 first"),
     ] {
         let mut stream = TcpStream::connect((address(11), RING_PORT)).unwrap();
         write!(

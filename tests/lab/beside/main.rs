@@ -9,6 +9,7 @@ mod member;
 mod ring;
 mod rolling;
 mod successor;
+mod too_old_peer;
 mod too_old_process;
 
 use homing_kit::standalone::line;

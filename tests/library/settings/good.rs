@@ -297,12 +297,7 @@ fn the_masters_sockets_decide_the_role_and_no_table_is_opened() {
     let health = "[[listener]]\ntype = 'health'\naddress = '10.1.0.2:9092'\n";
     let imap = "[[listener]]\ntype = 'imap'\n";
     let admin = "[[listener]]\ntype = 'admin'\npath = '/run/dovecot/director-admin'\n";
-    for (table, faults, was_witness) in [
-        ("", 0, false),
-        (health, 1, true),
-        (imap, 1, false),
-        (admin, 0, true),
-    ] {
+    for (table, faults) in [("", 0), (health, 1), (imap, 1), (admin, 0)] {
         let Loaded { settings, warnings } = load(&director, table);
         assert!(
             settings.serves_dovecot() && settings.health_checks.is_empty(),
@@ -319,7 +314,6 @@ fn the_masters_sockets_decide_the_role_and_no_table_is_opened() {
                 .iter()
                 .any(|rule| rule.setting == "auth_master_user_separator")
         );
-        assert_eq!(placement.was_taken_for_witness, was_witness, "{table}");
     }
     assert!(load(&[ListenerKind::Admin], "").settings.is_witness());
 }

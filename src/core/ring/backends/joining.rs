@@ -11,14 +11,14 @@ use crate::ring::driver::ConnId;
 use crate::ring::mesh::{Mesh, PeerConnection};
 use crate::ring::tier::TierState;
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Origin, RingLevel};
+use homing_wire::ring::Origin;
 
 /// How late a line may be. Homing proxies give up a silent neighbour sooner.
 const LONGEST_LAG: Duration = Duration::from_secs(10);
 
 /// Whether the peer has said that it is in a complete ring. Dovecot's director does not say.
 pub(super) fn is_in_a_ring(peer: &PeerConnection) -> bool {
-    peer.knows(RingLevel::STAMPS) && !peer.is_joining()
+    peer.is_homing() && !peer.is_joining()
 }
 
 /// Whether lines from the time of the handshake may still be under way.

@@ -13,7 +13,7 @@ use crate::ring::driver::ConnId;
 use crate::ring::mesh::{Mesh, PeerConnection};
 use crate::ring::tier::TierState;
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Command, Host, RingLevel};
+use homing_wire::ring::{Command, Host};
 
 impl BackendLines {
     /// Handles a received HOST-HAND-START line. Returns whether the peer's backends replace ours.
@@ -161,13 +161,8 @@ fn learn_of_removal(backend: BackendId, when: Wall, tier: &mut TierState) {
 }
 
 /// Whether the later command about a backend counts in a handshake. Between complete rings only if the other proxy
-/// does the same: an older one takes our block as it comes.
+/// does the same: Dovecot's director takes our block as it comes.
 fn compares_stamps(id: ConnId, mesh: &Mesh) -> bool {
-    let compares = |peer: &PeerConnection| {
-        peer.knows(RingLevel::ROLL) || peer.is_joining() && !peer.is_established()
-    };
     let standing = mesh.standing();
-    mesh.connection(id).is_some_and(compares)
-        || standing.recalls(mesh.now().mono)
-        || !standing.is_handshaked()
+    mesh.is_homing_at(id) || standing.recalls(mesh.now().mono) || !standing.is_handshaked()
 }

@@ -15,7 +15,7 @@ use crate::stamp::CoarseStamp;
 use crate::users::{SHARDS, missed_flush};
 use crate::{BackendSlot, Mono, Wall};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Broadcast, Command, Host, MemberId, Origin, RingLevel};
+use homing_wire::ring::{Broadcast, Command, Host, MemberId, Origin};
 
 mod clocks;
 pub(crate) mod commands;
@@ -386,9 +386,9 @@ fn announce_gone(backend: BackendId, when: Wall, except: Option<MemberId>, tier:
         },
         except,
     );
-    // Older proxies know no such line, and no later command either.
+    // Dovecot knows no such line, and no later command either.
     let removal = Command::Broadcast(mesh.own_origin(), Broadcast::HostRemove(backend));
     mesh.multicast(&removal, |peer| {
-        !peer.knows(RingLevel::STAMPS) && peer.is_other_than(except)
+        !peer.is_homing() && peer.is_other_than(except)
     });
 }

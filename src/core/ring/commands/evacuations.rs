@@ -17,7 +17,7 @@ use crate::ring::tier::TierState;
 use crate::ring::timers::Timer;
 use crate::{Mono, UserHash, UserKey};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Command, EvacuationLine, Hash, MemberId, MoveRequest, RingLevel};
+use homing_wire::ring::{Command, EvacuationLine, Hash, MemberId, MoveRequest};
 
 /// How often EVACUATE is repeated, and MOVE-FIRST for a login that still waits.
 pub(super) const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
@@ -118,7 +118,7 @@ impl Evacuations {
         }
         line.hops += 1;
         let mesh = &mut tier.mesh;
-        let next = mesh.next_in_round(line.origin, &mut line.turns, RingLevel::EVACUATIONS)?;
+        let next = mesh.next_in_round(line.origin, &mut line.turns)?;
         // A storm of logins must not fill a buffer and so break the ring.
         if mesh.connection(next)?.waiting() < mesh.limits().output_buffer / 2 {
             mesh.send(next, &Command::Evacuation(line));

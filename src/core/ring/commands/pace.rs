@@ -13,7 +13,7 @@ use crate::ring::driver::{Answer, MoveRates, Output, Ticket};
 use crate::ring::leases::RollOutcome;
 use crate::ring::tier::TierState;
 use crate::ring::timers::Timer;
-use homing_wire::ring::{Command, PaceFlags, PaceQuestion, RingLevel};
+use homing_wire::ring::{Command, PaceFlags, PaceQuestion};
 
 /// Most moves at a time in a tier with paced commands. That is 1,000 a second with the default kick delay.
 pub(super) const MAX_PACED_MOVES: usize = 3000;
@@ -112,7 +112,7 @@ impl TierPace {
         question.flags.add(own);
         question.hops += 1;
         let mesh = &mut tier.mesh;
-        match mesh.next_in_round(question.asker, &mut question.turns, RingLevel::PACE) {
+        match mesh.next_in_round(question.asker, &mut question.turns) {
             Some(next) => mesh.send(next, &Command::Pace(question)),
             None if question.asker == mesh.me() => self.question_is_home(question, tier),
             None => {}
@@ -123,7 +123,7 @@ impl TierPace {
         let Some(question) = tier.questions.pace.close(answer.number) else {
             return;
         };
-        // The line turns at an older proxy, or at a gap in the ring.
+        // The line turns at Dovecot's director, or at a gap in the ring.
         let has_turned = answer.turns > 0 && tier.mesh.listed().count() > 1;
         self.flags = PaceFlags {
             needs_limit: answer.flags.needs_limit || has_turned,

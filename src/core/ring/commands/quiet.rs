@@ -10,7 +10,7 @@ use crate::ring::tier::TierState;
 use crate::ring::tier::questions::{Proposal, QuietPurpose};
 use crate::users::shard_of;
 use crate::{TagId, UserHash, UserKey};
-use homing_wire::ring::{Command, Hash, MAX_QUIET, MemberId, QuietTest, RingLevel};
+use homing_wire::ring::{Command, Hash, MAX_QUIET, MemberId, QuietTest};
 
 /// Most users who wait for the next questions: as many as go into some of them.
 const MAX_PROPOSED: usize = 8 * MAX_QUIET;
@@ -169,7 +169,7 @@ impl QuietQuestions {
         self.pass_on(line, tier, table)
     }
 
-    /// Gives a question to our right. If that does not know it, the asker is told.
+    /// Gives a question to our right. If that is Dovecot's director, the asker is told.
     fn pass_on<T: Table>(
         &self,
         line: QuietLine,
@@ -178,17 +178,13 @@ impl QuietQuestions {
     ) -> Option<QuietAnswer> {
         let right = tier.mesh.right()?;
         let peer = tier.mesh.connection(right)?;
-        if !peer.takes(0, RingLevel::QUIET) {
+        if !peer.is_homing() {
             return self.not_asked(line.asker, line.number, peer.member()?, tier, table);
         }
         let question = Command::Quiet {
             proxy: line.asker,
             number: line.number,
-            // An older proxy knows only QUIET, and has its own test for that.
-            test: match peer.takes(0, line.test.level()) {
-                true => line.test,
-                false => QuietTest::Silence,
-            },
+            test: line.test,
             users: line.users,
         };
         tier.mesh.send(right, &question);

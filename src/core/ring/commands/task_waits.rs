@@ -17,7 +17,7 @@ use crate::ring::tier::questions::{MayMoveSubject, Plan, SingleMove};
 use crate::ring::timers::Timer;
 use crate::{Mono, TagId, UserHash, UserKey};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Command, Hash, MayMove, RingLevel, Task};
+use homing_wire::ring::{Command, Hash, MayMove, Task};
 use homing_wire::upgrade_state::{GracefulAction, WaitingCommand};
 
 /// A user is waited for as long as `move_timeout`, and at most this long: operators' tools wait 70 s for a reply.
@@ -260,10 +260,7 @@ impl TaskWaits {
     fn pass_on<T: Table>(&mut self, mut question: MayMove, tier: &mut TierState, table: &mut T) {
         leave_out_busy(&mut question, tier, table);
         question.hops += 1;
-        match tier
-            .mesh
-            .next_in_round(question.asker, &mut question.turns, RingLevel::TASKS)
-        {
+        match tier.mesh.next_in_round(question.asker, &mut question.turns) {
             Some(next) => tier.mesh.send(next, &Command::MayMove(question)),
             None if question.asker == tier.mesh.me() => self.question_is_home(&question, tier),
             None => {}

@@ -9,7 +9,7 @@ use crate::ring::driver::{ConnId, Level, LocalProxy, Table};
 use crate::ring::mesh::{PeerConnection, PeerVersion};
 use crate::ring::tier::{settings, takes_users};
 use crate::users::Shard;
-use homing_wire::ring::{MINOR_TAGS, MemberId, RingLevel, Role};
+use homing_wire::ring::{MINOR_TAGS, MemberId, Role};
 
 impl Ring {
     pub(super) fn version_received(&mut self, id: ConnId, version: PeerVersion, offers_tls: bool) {
@@ -31,13 +31,13 @@ impl Ring {
         self.votes.offer(id, &mut tier.mesh);
         tier.mesh.send_joined(id);
         tier.offer_records(id);
-        if !tier.mesh.peer_knows(id, RingLevel::ROLL) {
+        if !tier.mesh.is_homing_at(id) {
             self.offer_table(id);
         }
     }
 
-    /// Handles a received ME line. A peer that compares the stamps of backends gets ours only now, because its clock
-    /// may show that they are wrong.
+    /// Handles a received ME line. A Homing proxy gets our backends only now, because its clock may show that their
+    /// stamps are wrong.
     pub(super) fn me_received<T: Table>(
         &mut self,
         id: ConnId,
@@ -47,7 +47,7 @@ impl Ring {
     ) {
         self.tier.mesh.me_received(id, who, time);
         self.backend_lines.compare_clock(id, &mut self.tier, table);
-        if self.tier.mesh.peer_knows(id, RingLevel::ROLL) {
+        if self.tier.mesh.is_homing_at(id) {
             self.offer_table(id);
         }
     }
@@ -81,8 +81,7 @@ impl Ring {
         {
             return;
         }
-        self.backend_lines
-            .ring_found(tier.mesh.peer_knows(id, RingLevel::STAMPS));
+        self.backend_lines.ring_found(tier.mesh.is_homing_at(id));
         self.moves.forget_finished(tier);
         // Users that the ring does not know were forgotten for a reason. Those of a proxy that rejoins may have sessions
         // here, which must end if the ring has them elsewhere.

@@ -105,13 +105,12 @@ impl Ring {
                 // Two that have served alone have sessions of their own, as complete rings have.
                 let is_joining = joining.is_some()
                     || (recalls && !tier.mesh.standing().recalls(tier.now().mono));
-                let level = RingLevel::announced(homing);
                 let version = PeerVersion {
                     minor,
-                    level,
+                    level: RingLevel::announced(homing),
                     is_joining,
                     began_alone: recalls || alone,
-                    join_kind: joining.filter(|_| level >= RingLevel::HELD_DONE),
+                    join_kind: joining,
                 };
                 self.version_received(id, version, tls);
             }
@@ -119,12 +118,7 @@ impl Ring {
             Command::Process(token) => tier.mesh.token_received(id, token),
             Command::Options => tier.mesh.table_received(id),
             Command::Keepalive => {}
-            Command::Settings(theirs) => {
-                settings::received(id, &theirs, tier);
-                if let Some(rules) = &mut self.rules {
-                    rules.rules_changed(tier);
-                }
-            }
+            Command::Settings(theirs) => settings::received(id, &theirs, tier),
             Command::Rules(line) => {
                 if let Some(rules) = &mut self.rules {
                     rules.received(id, line, tier);

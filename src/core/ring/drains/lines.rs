@@ -9,7 +9,7 @@ use crate::ring::driver::{ConnId, Event};
 use crate::ring::mesh::Mesh;
 use crate::snapshot_builder::SnapshotBuilder;
 use crate::stamp::CoarseStamp;
-use homing_wire::ring::{Command, Drain as DrainLine, RingLevel};
+use homing_wire::ring::{Command, Drain as DrainLine};
 
 /// How often the others are told how far a drain is.
 const PROGRESS_PAUSE: Duration = Duration::from_secs(5);
@@ -74,7 +74,7 @@ impl Drains {
 
     /// Sends all drains to a Homing proxy that has been sent the backends.
     pub fn offer(&self, id: ConnId, mesh: &mut Mesh) {
-        if mesh.peer_knows(id, RingLevel::STAMPS) {
+        if mesh.is_homing_at(id) {
             for drain in &self.0 {
                 mesh.send(id, &Command::Drain(drain.line()));
             }
@@ -127,8 +127,7 @@ impl Drains {
             ..*line
         };
         let mut lines: Vec<DrainLine> = self.0.iter().map(Drain::line).collect();
-        // Release 1.2 reads only the first 16.
-        lines.sort_by_key(|line| (line.state == OVER, line.backend));
+        lines.sort_by_key(|line| line.backend);
         let has_changed = !lines.iter().map(lasting).eq(shown.iter().map(lasting));
         if has_changed {
             builder.set_drains(lines.into());

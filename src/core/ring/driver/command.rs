@@ -210,10 +210,10 @@ pub enum CommandError {
     /// There would be more than [`crate::ring::MAX_DRAINS`] drains.
     #[error("too many backends are being drained")]
     TooManyDrains,
-    /// A proxy of the ring does not know [`homing_wire::ring::Command::Quiet`].
+    /// A member of the ring is Dovecot's director, and does not know [`homing_wire::ring::Command::Quiet`].
     #[error(
-        "proxy {}:{} cannot say which sessions are quiet, since it is no Homing or an older one: upgrade it, or repeat \
-         the command with --now or without a time",
+        "proxy {}:{} cannot say which sessions are quiet, since it is Dovecot's director: replace it by Homing, or \
+         repeat the command with --now or without a time",
         host_text(.0.released_form().ip()), .0.released_form().port()
     )]
     NotGraceful(MemberId),

@@ -42,8 +42,8 @@ pub enum LocatorEvent {
         /// The backend's address from before the start.
         address: IpAddr,
     },
-    /// This neighbour cannot dial named backends.
-    OlderProxy(MemberId),
+    /// This neighbour is Dovecot's director, which cannot dial named backends.
+    Dovecot(MemberId),
 }
 
 impl LocatorEvent {
@@ -55,7 +55,7 @@ impl LocatorEvent {
             LocatorEvent::Changed { to: None, .. } | LocatorEvent::Rejected { .. } => {
                 Level::Warning
             }
-            LocatorEvent::OlderProxy(_) => Level::Error,
+            LocatorEvent::Dovecot(_) => Level::Error,
         }
     }
 }
@@ -91,10 +91,10 @@ impl fmt::Display for LocatorEvent {
                 f,
                 "backend {backend} is not dialled at its stored address {address} until DNS gives that at some proxy"
             ),
-            LocatorEvent::OlderProxy(proxy) => write!(
+            LocatorEvent::Dovecot(proxy) => write!(
                 f,
-                "proxy {proxy} cannot dial named backends, because it is Dovecot or an older Homing: logins fail \
-                 there. Upgrade it, or list the backends by address"
+                "proxy {proxy} cannot dial named backends, because it is Dovecot's director: logins fail there. \
+                 Replace it by Homing, or list the backends by address"
             ),
         }
     }

@@ -90,8 +90,8 @@ impl fmt::Display for Notice {
                  ended and logins rejected",
             ),
             Notice::CannotFence => f.write_str(
-                "fencing: no lease is possible, because a proxy of the ring is Dovecot or an older Homing: upgrade \
-                 it, or set director_fencing = false",
+                "fencing: no lease is possible, because a proxy of the ring is Dovecot's director: replace it by \
+                 Homing, or set director_fencing = false",
             ),
             Notice::Unfenced => f.write_str(
                 "fencing: another proxy has director_fencing = false, and keeps serving when it is cut off",

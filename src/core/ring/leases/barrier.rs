@@ -162,7 +162,9 @@ impl Barrier {
         match self.rule {
             // A ring that cannot carry a roll call will not carry the next one either.
             Rule::Move(_) if flags.cut_short && !renewal.has_fencing => self.is_clear = true,
-            Rule::Receipt if flags.cut_short || outcome.has_older() => self.presume_confirmed(mesh),
+            Rule::Receipt if flags.cut_short || outcome.has_dovecot() => {
+                self.presume_confirmed(mesh)
+            }
             _ if outcome.serial < self.start.first_roll_call => {}
             Rule::Move(user) => self.is_clear |= self.judge_move(user, outcome, renewal),
             Rule::Switch | Rule::Join => self.is_clear |= self.judge_switch(outcome, renewal, mesh),

@@ -25,7 +25,7 @@ pub(crate) struct Grants {
 struct Grant {
     /// When the proxy's last roll call has passed.
     last: Mono,
-    /// When the last one has passed whose caller was ending sessions, or was too old to tell.
+    /// When the last one has passed whose caller was ending sessions, or asked for no lease and so did not tell.
     last_ending: Option<Mono>,
     /// No roll call has passed. The process before this one may have granted a lease.
     is_presumed: bool,

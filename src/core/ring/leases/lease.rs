@@ -38,7 +38,7 @@ pub struct FencingStatus {
     pub awaited: Vec<MemberId>,
     /// Users whose moves wait for a roll call.
     pub held_moves: usize,
-    /// Proxies that serve without a lease: older ones, and those with fencing off. They make the promise void.
+    /// Proxies that serve without a lease: Dovecot's, and those with fencing off. They make the promise void.
     pub unfenced: Vec<MemberId>,
 }
 
@@ -409,7 +409,7 @@ impl Leases {
         lease.note_unfenced(outcome, mesh);
         lease.last_call = outcome.sent;
         lease.present = outcome.present();
-        lease.present.extend(outcome.listed(Attendance::Older));
+        lease.present.extend(outcome.listed(Attendance::Dovecot));
         lease.awaited = outcome.listed(Attendance::Leased).collect();
         let is_majority = !flags.cut_short
             && is_majority(count_listed(&lease.present, mesh), mesh.listed().count());
@@ -467,7 +467,7 @@ impl Lease {
     /// Logs once that a roll call was cut short, or that a proxy has fencing off.
     fn complain(&mut self, outcome: &RollOutcome, mesh: &mut Mesh) {
         let flags = outcome.call.flags;
-        let unfenced = (flags.unfenced && !outcome.has_older()).then_some(Notice::Unfenced);
+        let unfenced = (flags.unfenced && !outcome.has_dovecot()).then_some(Notice::Unfenced);
         let complaint = flags.cut_short.then_some(Notice::CannotFence).or(unfenced);
         let is_new = std::mem::replace(&mut self.complaint, complaint) != complaint;
         if let Some(notice) = complaint.filter(|_| is_new) {
@@ -484,7 +484,7 @@ impl Lease {
         let is_unfenced = |id: &MemberId| {
             let mut entries = outcome.call.proxies.iter();
             match entries.find(|entry| entry.proxy == fingerprint(*id)) {
-                Some(entry) if entry.attendance == Attendance::Older => true,
+                Some(entry) if entry.attendance == Attendance::Dovecot => true,
                 Some(entry) if entry.remark == Some(Remark::Unfenced) => true,
                 Some(entry) if has_signed(entry) && (flags.has_remarks || !flags.unfenced) => false,
                 _ => self.unfenced.contains(id),

@@ -5,7 +5,7 @@
 //! | `terms` | how long a lease lasts, and who is a majority |
 //! | `lease` | this proxy's lease |
 //! | `grants` | the leases that it has granted to others |
-//! | `roll_calls`, `detour` | sending, signing and passing on a roll call; the way round an older proxy |
+//! | `roll_calls`, `detour` | sending, signing and passing on a roll call; the way round Dovecot's director |
 //! | `reverse` | the roll call that extends a lease while a user table is being sent |
 //! | `outcome` | what a roll call says when it is home |
 //! | `old_writers` | how long a change waits for the leases of others |

@@ -138,7 +138,8 @@ impl Witnesses {
 }
 
 fn is_witness(entry: &RollEntry) -> bool {
-    entry.attendance == Attendance::Older || has_signed(entry) && entry.remark != Some(Remark::New)
+    entry.attendance == Attendance::Dovecot
+        || has_signed(entry) && entry.remark != Some(Remark::New)
 }
 
 fn knows_its_grants(entry: &RollEntry) -> bool {

@@ -50,9 +50,9 @@ impl RollOutcome {
         present.chain(self.listed(Attendance::Busy)).collect()
     }
 
-    /// Whether a proxy of the ring is too old to sign roll calls.
-    pub fn has_older(&self) -> bool {
-        self.listed(Attendance::Older).next().is_some()
+    /// Whether the ring has a Dovecot director, which signs no roll calls.
+    pub fn has_dovecot(&self) -> bool {
+        self.listed(Attendance::Dovecot).next().is_some()
     }
 
     /// Whether the line has passed every proxy that may hold a lease.

@@ -19,7 +19,7 @@ use crate::ring::mesh::{Mesh, PeerConnection};
 use crate::ring::tier::TierState;
 use crate::ring::voters::Votes;
 use homing_wire::ring::{
-    Attendance, Command, MAX_ROLL_PROXIES, MemberId, RingLevel, RollCall, RollEntry, RollFlags,
+    Attendance, Command, MAX_ROLL_PROXIES, MemberId, RollCall, RollEntry, RollFlags,
 };
 
 /// The pause before a reverse roll call that replaces a lost one.
@@ -139,7 +139,7 @@ fn extend_lease(call: &RollCall, votes: &Votes, tier: &mut TierState) {
 
 /// Whether the peer is the left, or wants to become it. Either may be a dead end.
 fn leads_left(peer: &PeerConnection) -> bool {
-    !peer.is_dialler() && peer.member().is_some() && peer.knows(RingLevel::REVERSE_ROLL)
+    !peer.is_dialler() && peer.member().is_some() && peer.is_homing()
 }
 
 fn pass_on(call: RollCall, mesh: &mut Mesh) {

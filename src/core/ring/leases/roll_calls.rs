@@ -18,7 +18,7 @@ use crate::ring::moves::UserMoves;
 use crate::ring::tier::TierState;
 use crate::ring::voters::Votes;
 use homing_wire::ring::{
-    Attendance, Fingerprint, MAX_ROLL_PROXIES, MAX_ROLL_USERS, MemberId, Remark, RollCall,
+    Attendance, Command, Fingerprint, MAX_ROLL_PROXIES, MAX_ROLL_USERS, MemberId, Remark, RollCall,
     RollEntry, RollFlags,
 };
 
@@ -144,17 +144,17 @@ impl RollCalls {
         self.pass_on(new_call(number, flags, votes, tier), &mut tier.mesh);
     }
 
-    /// Sends a roll call to the right, or round it if that proxy is too old.
+    /// Sends a roll call to the right, or round it if that is Dovecot's director.
     fn pass_on(&mut self, call: RollCall, mesh: &mut Mesh) {
         if let Some(right) = mesh.right().filter(|_| can_call_roll(mesh)) {
-            detour::send(right, call, mesh);
+            mesh.send(right, &Command::Roll(call));
         } else if let Some(call) = detour::begin(call, mesh).filter(|call| call.caller == mesh.me())
         {
             self.returned = Some(call);
         }
     }
 
-    /// Between older proxies a roll call of ours goes nowhere. It counts at a tick, as if it had come over a
+    /// Between two Dovecots a roll call of ours goes nowhere. It counts at a tick, as if it had come over a
     /// connection: what follows from it is then settled like any input.
     pub fn take_returned(&mut self) -> Option<RollCall> {
         self.returned.take()
@@ -345,6 +345,6 @@ pub(super) fn signature(call: &RollCall, votes: &Votes, mesh: &Mesh) -> Fingerpr
 fn send_back(mut call: RollCall, mesh: &mut Mesh) {
     call.flags.cut_short = true;
     if let Some(left) = mesh.left() {
-        detour::send(left, call, mesh);
+        mesh.send(left, &Command::Roll(call));
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::ring::mesh::Mesh;
-use homing_wire::ring::{Fingerprint, MemberId, RingLevel};
+use homing_wire::ring::{Fingerprint, MemberId};
 
 /// A lease lasts this long from the sending of its roll call. A dead neighbour is given up after 8 s, and the next
 /// living proxy is found within 5 s more. A reverse roll call can then extend the lease.
@@ -49,6 +49,5 @@ pub(super) fn count_listed(present: &BTreeSet<Fingerprint>, mesh: &Mesh) -> usiz
 
 /// Whether our right can be sent a roll call.
 pub(crate) fn can_call_roll(mesh: &Mesh) -> bool {
-    mesh.right()
-        .is_some_and(|right| mesh.peer_knows(right, RingLevel::ROLL))
+    mesh.right().is_some_and(|right| mesh.is_homing_at(right))
 }

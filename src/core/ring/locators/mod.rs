@@ -24,7 +24,7 @@ use crate::records::RecordKind;
 use crate::snapshot::Snapshot;
 use crate::{Mono, Wall};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{LocatePoll, MemberId, RingLevel};
+use homing_wire::ring::{LocatePoll, MemberId};
 use homing_wire::upgrade_state::{StoredLocator, StoredLocatorState};
 
 mod answers;
@@ -51,7 +51,7 @@ pub(crate) struct LocatorKeeper {
     /// The generation of the snapshot that was looked at last.
     generation: u64,
     has_named_backends: bool,
-    older_proxy: Option<MemberId>,
+    dovecot: Option<MemberId>,
     could_decide: bool,
     dns_wait_ends: Mono,
 }
@@ -64,7 +64,7 @@ impl LocatorKeeper {
             unread: BTreeSet::new(),
             generation: 0,
             has_named_backends: false,
-            older_proxy: None,
+            dovecot: None,
             could_decide: false,
             dns_wait_ends: now + DNS_WAIT,
         }
@@ -99,7 +99,7 @@ impl LocatorKeeper {
             self.has_named_backends = tier.backends().iter().any(|listed| listed.id.is_named());
         }
         let has_records = tier.records().version_of(RecordKind::Locator) > 0;
-        if !self.has_named_backends && !has_records && self.older_proxy.is_none() {
+        if !self.has_named_backends && !has_records && self.dovecot.is_none() {
             return;
         }
         tier.mesh.timers_mut().stop(Timer::Locators);
@@ -131,7 +131,7 @@ impl LocatorKeeper {
             }
         }
         has_changed |= self.trust_stored(tier);
-        has_changed |= self.find_older_proxy(tier);
+        has_changed |= self.find_dovecot(tier);
         if has_changed || tier.locators().has_closed() {
             self.publish(tier, table);
         }
@@ -146,7 +146,7 @@ impl LocatorKeeper {
     }
 
     fn publish<T: Table>(&self, tier: &mut TierState, table: &mut T) {
-        tier.show_locators(self.older_proxy);
+        tier.show_locators(self.dovecot);
         tier.refresh(table);
     }
 
@@ -203,14 +203,13 @@ impl LocatorKeeper {
     }
 
     /// Looks for a neighbour that cannot dial named backends. Returns whether the result has changed.
-    fn find_older_proxy(&mut self, tier: &mut TierState) -> bool {
+    fn find_dovecot(&mut self, tier: &mut TierState) -> bool {
         let neighbours = tier.mesh.neighbours().filter(|_| self.has_named_backends);
-        let older = neighbours.filter(|peer| !peer.knows(RingLevel::NAMES));
-        let older = older.filter_map(|peer| peer.member()).min();
-        let has_changed = std::mem::replace(&mut self.older_proxy, older) != older;
-        if let Some(proxy) = older.filter(|_| has_changed) {
-            tier.mesh
-                .log(Event::Locator(LocatorEvent::OlderProxy(proxy)));
+        let dovecots = neighbours.filter(|peer| !peer.is_homing());
+        let dovecot = dovecots.filter_map(|peer| peer.member()).min();
+        let has_changed = std::mem::replace(&mut self.dovecot, dovecot) != dovecot;
+        if let Some(proxy) = dovecot.filter(|_| has_changed) {
+            tier.mesh.log(Event::Locator(LocatorEvent::Dovecot(proxy)));
         }
         has_changed
     }

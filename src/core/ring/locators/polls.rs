@@ -14,7 +14,7 @@ use crate::ring::tier::TierState;
 use crate::ring::tier::questions::PollSubject;
 use crate::stamp::FineStamp;
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Command, LocatePoll, LocateVotes, RingLevel};
+use homing_wire::ring::{Command, LocatePoll, LocateVotes};
 
 /// An address that is rejected for so long is logged. Caches explain a shorter disagreement.
 const LOG_AFTER: Duration = Duration::from_secs(40);
@@ -75,7 +75,7 @@ impl Polls {
             proposed,
         };
         let mesh = &mut tier.mesh;
-        match mesh.next_in_round(poll.asker, &mut poll.turns, RingLevel::NAMES) {
+        match mesh.next_in_round(poll.asker, &mut poll.turns) {
             Some(next) => mesh.send(next, &Command::Locate(poll)),
             None => self.returned.push(poll),
         }
@@ -90,9 +90,7 @@ impl Polls {
         let is_on_its_way_out = poll.turns == 0;
         let next = match tier.mesh.is_home(poll.asker, poll.turns) {
             true => None,
-            false => tier
-                .mesh
-                .next_in_round(poll.asker, &mut poll.turns, RingLevel::NAMES),
+            false => tier.mesh.next_in_round(poll.asker, &mut poll.turns),
         };
         // A line that turns round at a gap passes proxies twice. They vote when it goes to the right.
         if !is_ours && (is_on_its_way_out || poll.turns == 2) {

@@ -176,7 +176,7 @@ mod tests {
         let mut peer = PeerConnection::accepted([10, 0, 0, 99].into(), Mono(0));
         peer.line_read(&Command::Version {
             minor: MINOR,
-            homing: RingLevel::USERS as u32,
+            homing: RingLevel::OWN as u32,
             tls: false,
             joining: None,
             recalls: false,
@@ -184,7 +184,7 @@ mod tests {
         });
         peer.accept_version(PeerVersion {
             minor: MINOR,
-            level: RingLevel::USERS,
+            level: RingLevel::OWN,
             ..PeerVersion::default()
         });
         connections.insert(ConnId(1), peer);

@@ -109,7 +109,7 @@ impl Connections {
         if self.announcements.is_empty() {
             return;
         }
-        let takes_many = |peer: &PeerConnection| peer.takes(0, RingLevel::USERS);
+        let takes_many = |peer: &PeerConnection| peer.takes(0, RingLevel::HOMING);
         if self.any(takes_many) {
             self.announcements.gather();
         }

@@ -6,6 +6,7 @@ use super::Mesh;
 use super::clocks::{CLOCK_DIFFERENCE, Correction};
 use super::connection::{PeerConnection, PeerVersion, TlsStep};
 use super::names::MIXED;
+use super::too_old::WAITING;
 use crate::members::MeRefused;
 use crate::ring::driver::{ConnId, Event, Level, Output, Tls};
 use homing_wire::ring::{Command, MINOR, MINOR_OPTIONS, MemberId, RingLevel, Role};
@@ -23,6 +24,8 @@ impl Mesh {
             .filter(|peer| !peer.is_introduced());
         if !self.members.admits(source) {
             Some("it is not in the list of proxies")
+        } else if self.awaits_too_old() {
+            Some(WAITING)
         } else if strangers.count() >= MAX_STRANGERS {
             Some("too many connections have not said who they are")
         } else {
@@ -64,7 +67,7 @@ impl Mesh {
             self.close_where(is_needless, "Reached directly", Level::Debug);
         }
         // Whether the other side knows TLS is in its first line.
-        if self.limits.tls == Tls::Off {
+        if self.limits.tls == Tls::Off && !self.redials_too_old(id) {
             self.introduce(id);
         }
     }
@@ -123,11 +126,21 @@ impl Mesh {
     /// Handles a received VERSION line. Returns whether the handshake goes on now: TLS may begin first, or the peer is
     /// rejected.
     pub fn version_received(&mut self, id: ConnId, version: PeerVersion, offers_tls: bool) -> bool {
+        let is_too_old = version.level == RingLevel::TooOld;
+        // That it is still too old needs no proof by TLS.
+        if is_too_old && self.redials_too_old(id) {
+            self.too_old_version_received(id, version);
+            return false;
+        }
         if self.is_before_proof(id) {
             self.version_before_proof(id, version.level);
             return false;
         }
         if !self.settle_tls(id, offers_tls) {
+            return false;
+        }
+        if is_too_old {
+            self.too_old_version_received(id, version);
             return false;
         }
         let Some(peer) = self.connections.get_mut(id) else {
@@ -137,6 +150,7 @@ impl Mesh {
         let is_dialler = peer.is_dialler();
         if let Some(member) = peer.member() {
             self.members.note_program(member, peer.is_homing());
+            self.forget_too_old(member);
         }
         if self.proves_no_member(id) {
             self.close(id, &MeRefused::UnlistedName.to_string(), Level::Warning);
@@ -215,7 +229,7 @@ impl Mesh {
         let Some(peer) = self.connections.get_mut(id) else {
             return;
         };
-        // An older peer cannot say whether it hashes consistently, and is never done.
+        // An earlier Dovecot cannot say whether it hashes consistently, and is never done.
         if peer.context().peer_minor < MINOR_OPTIONS {
             return peer.await_done(self.now.mono);
         }

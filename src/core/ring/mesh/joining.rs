@@ -11,7 +11,7 @@ use super::connection::{ANSWER, PeerConnection};
 use crate::Mono;
 use crate::ring::driver::ConnId;
 use crate::ring::timers::Timer;
-use homing_wire::ring::{Command, JoinKind, MemberId, RingLevel};
+use homing_wire::ring::{Command, JoinKind, MemberId};
 
 /// The wait for a handshake to begin at the other side. Without one the link there may be cut, and a tunnel round it
 /// needs this side's connection to be complete.
@@ -56,13 +56,11 @@ impl Mesh {
         }
     }
 
-    /// Whether this proxy joins by the rules of this module. An older peer would not hold moves or give up its dial.
+    /// Whether this proxy joins by the rules of this module. Dovecot would not hold moves or give up its dial.
     fn may_hold_done(&self) -> bool {
         // The version is 0 until a VERSION line counts. One before TLS does not.
-        let is_older = |peer: &PeerConnection| {
-            peer.context().peer_minor > 0 && !peer.knows(RingLevel::HELD_DONE)
-        };
-        self.join_kind().is_some_and(JoinKind::holds_done) && !self.connections.any(is_older)
+        let is_dovecot = |peer: &PeerConnection| peer.context().peer_minor > 0 && !peer.is_homing();
+        self.join_kind().is_some_and(JoinKind::holds_done) && !self.connections.any(is_dovecot)
     }
 
     /// Our side of a handshake is complete. Sends DONE, now or from [`Mesh::send_held_done`].

@@ -12,7 +12,7 @@ use super::{Mesh, MeshEvent};
 use crate::members::TooManyMembers;
 use crate::ring::driver::{Change, ConnId, Event, Level};
 use crate::ring::timers::Timer;
-use homing_wire::ring::{Command, MemberId, RingLevel};
+use homing_wire::ring::{Command, MemberId};
 
 /// How long a removed proxy is remembered at most.
 const PURGE: Duration = Duration::from_secs(30);
@@ -181,7 +181,7 @@ impl Mesh {
         if let Some(member) = self.members.get_mut(who).filter(|_| is_established) {
             member.reached();
         }
-        self.name_to_older_proxies(who, sender);
+        self.name_to_dovecot(who, sender);
         if self.is_worth_dialling(who) {
             self.dial_better(who);
         }
@@ -192,19 +192,18 @@ impl Mesh {
         let Some(who) = self.member_at(id) else {
             return;
         };
-        match self.peer_knows(id, RingLevel::STAMPS) {
-            true => self.name_to_older_proxies(who, Some(who)),
+        match self.is_homing_at(id) {
+            true => self.name_to_dovecot(who, Some(who)),
             false => self.broadcast(&Command::Director(who), Some(who)),
         }
     }
 
-    /// Sends DIRECTOR to the peers that know no JOINED.
-    fn name_to_older_proxies(&mut self, who: MemberId, except: Option<MemberId>) {
+    /// Sends DIRECTOR to Dovecot's directors, which know no JOINED.
+    fn name_to_dovecot(&mut self, who: MemberId, except: Option<MemberId>) {
         if self.may_pass_name(who) {
-            let is_older = |peer: &PeerConnection| {
-                !peer.knows(RingLevel::STAMPS) && peer.is_other_than(except)
-            };
-            self.multicast(&Command::Director(who), is_older);
+            let is_dovecot =
+                |peer: &PeerConnection| !peer.is_homing() && peer.is_other_than(except);
+            self.multicast(&Command::Director(who), is_dovecot);
         }
     }
 
@@ -247,9 +246,9 @@ impl Mesh {
 
     /// Whether a DIRECTOR line is only one of the list that a Homing proxy begins with. JOINED says what is new in it.
     fn is_only_listed(&self, id: ConnId, named: MemberId) -> bool {
-        let begins = self.connection(id).is_some_and(|peer| {
-            !peer.is_dialler() && !peer.is_established() && peer.knows(RingLevel::STAMPS)
-        });
+        let begins = self
+            .connection(id)
+            .is_some_and(|peer| !peer.is_dialler() && !peer.is_established() && peer.is_homing());
         begins && self.members.get(named).is_some_and(|member| member.homing)
     }
 }

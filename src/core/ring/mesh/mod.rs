@@ -19,6 +19,7 @@
 //! | `names` | proxies that are known by name: where they are, and who is admitted |
 //! | `processes` | two processes of one name |
 //! | `refusals` | proxies that do not let this one in |
+//! | `too_old` | proxies of a release that is refused, and the start that waits for them to go |
 //! | `standing` | whether this proxy is in a complete ring |
 //! | `clocks` | peers whose clocks differ |
 //! | `flood` | how much a peer may say |
@@ -29,7 +30,7 @@ use super::driver::{ConnId, Event, Limits, Now, Output};
 use super::timers::TimerTable;
 use crate::Mono;
 use crate::members::Members;
-use homing_wire::ring::{MemberId, RingLevel, Segment};
+use homing_wire::ring::{MemberId, Segment};
 
 mod announcements;
 pub(crate) mod clocks;
@@ -48,6 +49,7 @@ mod refusals;
 mod search;
 mod sending;
 mod standing;
+mod too_old;
 mod tunnel;
 
 pub(crate) use announcements::News;
@@ -243,9 +245,9 @@ impl Mesh {
         self.connections.get(id)?.member()
     }
 
-    /// Whether the peer of a connection knows this level of Homing's extensions.
-    pub fn peer_knows(&self, id: ConnId, level: RingLevel) -> bool {
-        self.connection(id).is_some_and(|peer| peer.knows(level))
+    /// Whether the peer of a connection has said that it is Homing.
+    pub fn is_homing_at(&self, id: ConnId) -> bool {
+        self.connection(id).is_some_and(PeerConnection::is_homing)
     }
 
     /// Panics where the mesh contradicts itself.

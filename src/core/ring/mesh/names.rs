@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 
 use super::Mesh;
 use super::connection::PeerConnection;
+use super::too_old::TOO_OLD;
 use crate::members::{MeRefused, Rejection};
 use crate::ring::driver::{CommandError, ConnId, Level, Output, Tls};
 use homing_wire::dns_name::DnsName;
@@ -15,8 +16,6 @@ use homing_wire::ring::{Command, MemberId, RingLevel};
 
 const DOVECOT: &str = "it is Dovecot's director, which cannot be in a ring of named proxies: replace it by Homing, or \
                        list addresses in the setting proxies";
-const OLDER: &str = "it is an older Homing, which cannot be in a ring of named proxies: upgrade it, or list addresses \
-                     in the setting proxies";
 /// For a peer of this version whose ring is of the other kind.
 pub(super) const MIXED: &str = "one list of proxies has name: entries, and the other one has addresses: all proxies \
                                 need the same list";
@@ -117,8 +116,8 @@ impl Mesh {
         let is_dialler = self.connection(id).is_some_and(PeerConnection::is_dialler);
         match level {
             RingLevel::Dovecot => self.reject_program(id, DOVECOT),
-            _ if level < RingLevel::NAMES => self.reject_program(id, OLDER),
             _ if is_dialler => {}
+            RingLevel::TooOld => self.reject_program(id, TOO_OLD),
             _ => self.reject_program(id, MIXED),
         }
     }

@@ -8,7 +8,7 @@ use super::connection::PeerConnection;
 use super::{Mesh, MeshEvent};
 use crate::ring::driver::{ConnId, Event, Level, Notice, Table};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Command, JoinKind, MemberId, RingLevel};
+use homing_wire::ring::{Command, JoinKind, MemberId};
 
 /// A peer whose CONNECT was not followed is left after this long, so that it can close the connection itself.
 const REFUSED_CONNECT_PAUSE: Duration = Duration::from_secs(1);
@@ -126,7 +126,7 @@ impl Mesh {
     /// Whether the peer must take this proxy for one of a complete ring. Such a proxy has sessions of its own, and
     /// so has one that has begun alone: neither takes over what the other one has.
     pub fn speaks_for_a_ring(&self, id: ConnId) -> bool {
-        let compares = |peer: &PeerConnection| peer.is_joining() && peer.knows(RingLevel::STAMPS);
+        let compares = |peer: &PeerConnection| peer.is_joining() && peer.is_homing();
         let is_compared =
             self.standing.recalls(self.now.mono) && self.connection(id).is_some_and(compares);
         self.standing.is_handshaked() && !is_compared
@@ -191,16 +191,24 @@ impl Mesh {
             return;
         };
         let listed = self.members.check_me(who, peer.address(), self.now.mono);
+        // It has been muted since its VERSION, and must get the QUIT.
+        if peer.is_too_old() {
+            peer.begin_greeting();
+        }
         if let Err(error) = listed.and(proof) {
             return self.close(id, &error.to_string(), Level::Warning);
         }
         peer.admit_as(who);
+        if peer.is_too_old() {
+            return self.reject_too_old(id, who);
+        }
         let has_stalled = peer.join_kind() == Some(JoinKind::Stalled);
         self.members.restarted(who);
         if let Some(member) = self.members.get_mut(who) {
             member.removed = false;
         }
         self.members.note_program(who, peer.is_homing());
+        self.forget_too_old(who);
         self.close_older(id, who);
         match self.left.zip(self.left_member()) {
             None => {
@@ -218,7 +226,7 @@ impl Mesh {
             Some((left, old)) if old == who => self.close(left, REPLACED, Level::Info),
             Some((left, old)) if self.members.is_better_left(who, old) => {
                 // CONNECT would cost a left that is joining its right, at each attempt. JOINED tells it too.
-                if !has_stalled || !self.peer_knows(left, RingLevel::HELD_DONE) {
+                if !has_stalled || !self.is_homing_at(left) {
                     self.send(left, &Command::Connect(who));
                 }
             }
@@ -390,6 +398,7 @@ impl Mesh {
 
     /// Takes a left among the peers that wait for the place, and dials for a right if there is none.
     pub fn find_neighbours(&mut self) {
+        self.stay_out_while_waiting();
         if self.left.is_none() {
             let waits = |peer: &PeerConnection| {
                 !peer.is_dialler() && peer.is_established() && !peer.is_sent_away()

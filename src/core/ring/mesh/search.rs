@@ -64,6 +64,9 @@ impl Mesh {
         if self.awaits_own_name() {
             return;
         }
+        if self.awaits_too_old() {
+            return self.redial_too_old();
+        }
         let next = self
             .members
             .candidates(now)
@@ -82,6 +85,20 @@ impl Mesh {
                 self.timers.start(Timer::Search, now + GRACE_PAUSE);
             }
         }
+    }
+
+    /// Looks whether the members that the start waits for are still too old. The search begins anew after the wait.
+    fn redial_too_old(&mut self) {
+        let now = self.now.mono;
+        self.members.begin_search();
+        self.prolong_grace();
+        for to in self.too_old_members() {
+            let member = self.members.get(to);
+            if member.is_some_and(|member| member.may_be_dialled(now)) {
+                self.dial(to);
+            }
+        }
+        self.timers.set(Timer::Reconnect, now + GRACE_PAUSE);
     }
 
     /// Dials a proxy, unless that is being done or was done a moment ago.

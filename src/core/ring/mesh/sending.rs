@@ -5,7 +5,7 @@ use super::announcements::News;
 use super::connection::PeerConnection;
 use crate::ring::driver::{ConnId, Level};
 use homing_wire::line::Splitter;
-use homing_wire::ring::{Broadcast, Command, MemberId, Origin, RingLevel};
+use homing_wire::ring::{Broadcast, Command, MemberId, Origin};
 
 impl Mesh {
     /// Writes a line to one connection, behind the announcements that wait.
@@ -71,18 +71,13 @@ impl Mesh {
         self.connections.write_news(self.standing.min_version());
     }
 
-    /// Where a line goes next that must pass all proxies. It turns round at a gap, and before a proxy below `level`.
+    /// Where a line goes next that must pass all proxies. It turns round at a gap, and before Dovecot's director.
     /// So it reaches all that can be reached, and comes home from the left. `None`: it is home, or cannot get there.
-    pub fn next_in_round(
-        &self,
-        asker: MemberId,
-        turns: &mut u32,
-        level: RingLevel,
-    ) -> Option<ConnId> {
+    pub fn next_in_round(&self, asker: MemberId, turns: &mut u32) -> Option<ConnId> {
         let last = if asker == self.me() { 1 } else { 2 };
         while *turns <= last {
             let next = [self.right, self.left, self.right][*turns as usize];
-            if let Some(next) = next.filter(|&id| self.peer_knows(id, level)) {
+            if let Some(next) = next.filter(|&id| self.is_homing_at(id)) {
                 return Some(next);
             }
             *turns += 1;

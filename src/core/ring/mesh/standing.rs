@@ -8,6 +8,7 @@ use homing_wire::ring::MINOR;
 #[derive(Debug)]
 pub(crate) struct Standing {
     is_handshaked: bool,
+    has_been_handshaked: bool,
     is_synced: bool,
     is_open: bool,
     sync_since: Option<Wall>,
@@ -26,6 +27,7 @@ impl Standing {
         let state = RingState::at_start(has_others, now);
         Standing {
             is_handshaked: state.handshaked,
+            has_been_handshaked: state.handshaked,
             is_synced: state.synced,
             is_open: false,
             sync_since: state.sync_since,
@@ -41,6 +43,11 @@ impl Standing {
     /// Whether this proxy has been in a complete ring since it started or rejoined.
     pub fn is_handshaked(&self) -> bool {
         self.is_handshaked
+    }
+
+    /// Whether this process has ever been in a complete ring, even if it is rejoining now.
+    pub fn has_been_handshaked(&self) -> bool {
+        self.has_been_handshaked
     }
 
     /// Whether our last SYNC is home, and nothing has changed since.
@@ -133,6 +140,7 @@ impl Standing {
         }
         self.is_synced = true;
         self.is_handshaked = true;
+        self.has_been_handshaked = true;
         self.set_open(false);
     }
 

@@ -10,7 +10,7 @@ use super::Mesh;
 use super::connection::{Arrival, MAX_HOPS, PeerConnection, Tunnel};
 use crate::ring::driver::ConnId;
 use crate::ring::timers::Timer;
-use homing_wire::ring::{Command, MemberId, RingLevel, Role, Segment, SegmentContent};
+use homing_wire::ring::{Command, MemberId, Role, Segment, SegmentContent};
 
 /// How often the direct way is tried while the right is reached through a tunnel. Each try is one TCP connect.
 const DIRECT_PAUSE: Duration = Duration::from_secs(3);
@@ -63,7 +63,7 @@ impl Mesh {
     /// Whether segments may go over this connection. Tunnels are not nested: two could carry each other.
     fn can_carry(&self, id: ConnId) -> bool {
         self.connection(id).is_some_and(|peer| {
-            peer.is_established() && peer.knows(RingLevel::ROLL) && peer.carrier().is_none()
+            peer.is_established() && peer.is_homing() && peer.carrier().is_none()
         })
     }
 

@@ -10,7 +10,7 @@ use crate::ring::tier::TierState;
 use crate::users::{Entry, StaleSide};
 use crate::{BackendSlot, UserHash, UserKey};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Command, Hash, MemberId, Moved, RingLevel};
+use homing_wire::ring::{Command, Hash, MemberId, Moved};
 
 /// A move that counts from now on, without USER-MOVE.
 #[derive(Clone, Copy, Debug)]
@@ -83,9 +83,7 @@ impl UserMoves {
     /// complete ring.
     pub fn offer<T: Table>(&self, id: ConnId, shard: usize, tier: &mut TierState, table: &mut T) {
         let knows_a_ring = tier.is_handshaked() || tier.mesh.informant().is_some();
-        let wants = |peer: &PeerConnection| {
-            peer.knows(RingLevel::ROLL) && (knows_a_ring || peer.is_joining())
-        };
+        let wants = |peer: &PeerConnection| peer.is_homing() && (knows_a_ring || peer.is_joining());
         if tier.mesh.connection(id).is_some_and(wants) {
             for key in self.log.users_of(shard) {
                 self.send_move(id, key, tier, table);
@@ -308,7 +306,7 @@ impl UserMoves {
             Some(left) => end_conflict(key.hash, left, slot, tier),
             None => tier.begin_kick(Kick::Hash(key.hash, logged.backend)),
         }
-        // Older proxies know no MOVED.
+        // Dovecot knows no MOVED.
         if let Some(entry) = entry.filter(|entry| left.is_some() && !entry.is_weak()) {
             tier.announce_user(&entry, None);
         }
@@ -342,7 +340,7 @@ impl UserMoves {
         }
         // Nearly always there is no move and no such backend, and the table need not be asked.
         let may_decide = has_fencing || tier.has_idle_backend() || self.log.get(key).is_some();
-        if !may_decide || !tier.mesh.peer_knows(id, RingLevel::ROLL) {
+        if !may_decide || !tier.mesh.is_homing_at(id) {
             return false;
         }
         if matches!(past, StaleSide::Ours | StaleSide::Outdated) {
@@ -380,8 +378,8 @@ impl UserMoves {
         winner.is_some_and(|slot| self.decide(key, slot, true, tier, table))
     }
 
-    /// A line has changed a user's entry. If it took the user away from its last move, that move is void. An older
-    /// proxy would insist on its backend for ever, so its line is logged as the later move.
+    /// A line has changed a user's entry. If it took the user away from its last move, that move is void. Dovecot
+    /// would insist on its backend for ever, so its line is logged as the later move.
     pub fn note_relocation(&mut self, id: ConnId, entry: &Entry, tier: &mut TierState) {
         let key = entry.key();
         let Some((logged, backend)) = self.log.get(key).zip(tier.address_of(entry.backend()))
@@ -391,7 +389,7 @@ impl UserMoves {
         if logged.backend == backend {
             return;
         }
-        if tier.mesh.peer_knows(id, RingLevel::ROLL) {
+        if tier.mesh.is_homing_at(id) {
             return self.log.remove(key);
         }
         let later = LoggedMove {

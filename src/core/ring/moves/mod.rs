@@ -37,7 +37,7 @@ use log::MoveLog;
 pub(crate) struct MoveLine {
     pub user: UserHash,
     pub to: BackendId,
-    /// Older proxies send none.
+    /// Dovecot sends none.
     pub stamp: Option<u64>,
     /// The origin of the line. `None`: its issuer is unknown, or this proxy.
     pub origin: Option<Origin>,

@@ -35,7 +35,7 @@ fn is_comparison(question: &HomeQuestion) -> bool {
 }
 
 /// Whether a round has passed nobody else, at a proxy that never serves alone. It would get its lease from the next
-/// neighbour before it has that one's records. A neighbour that is too old for the round has none.
+/// neighbour before it has that one's records. Dovecot's director has none.
 fn is_cut_off(round: &HomesRound, tier: &TierState) -> bool {
     round.hops <= 1
         && tier.mesh.standing().needs_majority()

@@ -18,8 +18,7 @@ use crate::ring::tier::questions::HomesSubject;
 use crate::ring::timers::Timer;
 use crate::users::{Entry, shard_of};
 use homing_wire::ring::{
-    Command, HomeQuestion, HomeSums, HomesRound, MemberId, Objection, ROOM_FOR_QUESTIONS,
-    RingLevel, SumsOf,
+    Command, HomeQuestion, HomeSums, HomesRound, MemberId, Objection, ROOM_FOR_QUESTIONS, SumsOf,
 };
 
 /// How often the maps are compared. That also finds proxies that have come or gone.
@@ -204,7 +203,7 @@ impl HomeRounds {
             digest: None,
             differs: None,
             lacks_state: None,
-            is_old: None,
+            dovecot: None,
             questions: line.questions,
         };
         self.pass_on(round, tier, table);
@@ -235,23 +234,16 @@ impl HomeRounds {
         if let Some(dispute) = tier.homes().open_dispute {
             round.differs.get_or_insert(dispute.proxy);
         }
-        let level = needed_level(tier);
-        let old = tier
-            .mesh
-            .neighbours()
-            .filter(|peer| !peer.knows(level))
-            .last();
-        round.is_old = round.is_old.or(old.and_then(|peer| peer.member()));
+        let neighbours = tier.mesh.neighbours();
+        let dovecot = neighbours.filter(|peer| !peer.is_homing()).last();
+        round.dovecot = round.dovecot.or(dovecot.and_then(|peer| peer.member()));
         for question in &mut round.questions {
             let objection = self.object_to(question, round.ends_sessions, tier, table);
             question.objection = question.objection.max(objection);
         }
         self.records.compare(&mut round, tier);
         round.hops += 1;
-        match tier
-            .mesh
-            .next_in_round(round.asker, &mut round.turns, RingLevel::HOMES)
-        {
+        match tier.mesh.next_in_round(round.asker, &mut round.turns) {
             Some(next) => tier.mesh.send(next, &Command::Homes(round)),
             None if round.asker == me => self.round_is_home(&round, tier, table),
             None => {}
@@ -324,7 +316,7 @@ impl HomeRounds {
         let Some(own) = tier.questions.homes.close(round.number) else {
             return;
         };
-        let old = round.is_old.map(Unsupported::OldProxy);
+        let old = round.dovecot.map(Unsupported::Dovecot);
         let unsupported = old.or(round.lacks_state.map(Unsupported::NoStatePath));
         if tier.is_handshaked() {
             self.take_comparison(round.differs, unsupported, own.subject.doubts, tier);
@@ -409,16 +401,6 @@ impl HomeRounds {
             tier.mesh.log(Event::Homes(HomesEvent::Unsupported(why)));
         }
         tier.show_homes(state);
-    }
-}
-
-/// The level that every proxy needs for what this one has in use.
-fn needed_level(tier: &TierState) -> RingLevel {
-    let mut standbys = tier.standbys().values();
-    let has_rules = standbys.any(|standby| standby.is_manual || standby.promote_limit.is_some());
-    match has_rules || tier.home_records().count() > 0 {
-        true => RingLevel::HOME_RECORDS,
-        false => RingLevel::HOMES,
     }
 }
 

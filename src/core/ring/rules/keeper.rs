@@ -4,10 +4,9 @@
 //! travel ahead of roll calls, and any two majorities share a proxy. So of two proxies that open by different rules, at
 //! least one learns of the other in time. Without fencing a proxy goes by what its ring has told it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::older;
 use super::peers::PeerRules;
 use super::standbys;
 use crate::Mono;
@@ -16,7 +15,7 @@ use crate::placement_rules::meaning::STANDBY;
 use crate::placement_rules::{
     ConfiguredRules, Contact, Difference, Obstacle, Peer, Reason, Refusal, RulesEvent, RulesGate,
     Service, StandbyDispute, any_obstacle, changed, commoner_rules, differ, longest_expiry,
-    may_hide_rules, no_clients, serving_obstacle, unshared,
+    no_clients, serving_obstacle, unshared,
 };
 use crate::ring::driver::{ConnId, Event, LocalProxy, Table};
 use crate::ring::leases::{LOOK, MARGIN, RollOutcome};
@@ -24,7 +23,7 @@ use crate::ring::tier::TierState;
 use crate::ring::timers::Timer;
 use crate::stamp::FineStamp;
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Command, MemberId, PlacementRule, RulesLine, Stance};
+use homing_wire::ring::{Command, PlacementRule, RulesLine, Stance};
 
 /// How often a proxy repeats its line while rules differ.
 const REPEAT: Duration = Duration::from_secs(1);
@@ -61,11 +60,9 @@ pub(crate) struct RulesKeeper {
     is_outdated: bool,
     /// Two processes of one name would outbid each other without a pause.
     next_outbidding: Mono,
-    /// The ring has had a line for which [`may_hide_rules`] holds, so this start may be part of an upgrade.
-    has_seen_hidden_rules: bool,
     others: PeerRules,
-    /// The proxies that an operator has taken out of the tier, this one included.
-    drained: BTreeSet<MemberId>,
+    /// An operator has taken this proxy out of the tier.
+    has_left: bool,
     status: RulesStatus,
     /// The snapshot at the last review. `None`: something else has changed since.
     reviewed: Option<u64>,
@@ -94,9 +91,8 @@ impl RulesKeeper {
             changing: Vec::new(),
             is_outdated: false,
             next_outbidding: now.mono,
-            has_seen_hidden_rules: false,
             others: PeerRules::default(),
-            drained: BTreeSet::new(),
+            has_left: false,
             status: RulesStatus::default(),
             reviewed: None,
         };
@@ -123,20 +119,20 @@ impl RulesKeeper {
         [vec![self.own.clone()], self.others.lines(tier)].concat()
     }
 
-    /// Goes on from the [`RulesKeeper::lines`] of the process before. An older release has none, and has served.
+    /// Goes on from the [`RulesKeeper::lines`] of the process before. Without any, this is an ordinary start.
     pub fn restore(&mut self, lines: &[RulesLine], tier: &mut TierState) {
-        self.own.stance = Stance::Serving;
-        if let Some((own, others)) = lines.split_first() {
-            self.own.number = self
-                .own
-                .number
-                .max(own.number.saturating_add(FIRST_NUMBERS));
-            self.own.stance = own.stance;
-            self.own.rules.clone_from(&own.rules);
-            self.changing = settings_of(&own.rules);
-            for line in others {
-                self.take(line, tier);
-            }
+        let Some((own, others)) = lines.split_first() else {
+            return;
+        };
+        self.own.number = self
+            .own
+            .number
+            .max(own.number.saturating_add(FIRST_NUMBERS));
+        self.own.stance = own.stance;
+        self.own.rules.clone_from(&own.rules);
+        self.changing = settings_of(&own.rules);
+        for line in others {
+            self.take(line, tier);
         }
         if self.own.stance.serves() {
             self.saved.clear();
@@ -147,7 +143,7 @@ impl RulesKeeper {
     /// Takes the rules of a reload or an upgrade, whether or not [`RulesKeeper::check_change`] has passed them.
     pub fn configure(&mut self, configured: ConfiguredRules, tier: &mut TierState) {
         let rules = tier.rules_of(&configured, tier.standbys());
-        let mut new = self.new_rules(&rules, &self.peers(tier));
+        let mut new = self.new_rules(&rules, &self.others.peers(tier));
         // Another proxy may be taking the standby up at this moment, which would give the change an effect.
         let is_other_standby = |rule: &&PlacementRule| {
             let mut old = self.own.rules.iter();
@@ -183,7 +179,7 @@ impl RulesKeeper {
 
     /// Whether this proxy may take `rules` now. One that does not serve may take any.
     pub fn check_change(&self, rules: &[PlacementRule], tier: &TierState) -> Result<(), Refusal> {
-        let peers = self.peers(tier);
+        let peers = self.others.peers(tier);
         let new = self.new_rules(rules, &peers);
         let Some(first) = new.first().filter(|_| self.own.stance.serves()) else {
             return Ok(());
@@ -200,7 +196,7 @@ impl RulesKeeper {
     /// An operator wants this proxy to accept clients, which confirms its rules. After a lesser obstacle it waits, and
     /// opens by itself.
     pub fn confirm(&mut self, tier: &TierState) -> Result<(), Refusal> {
-        let peers = self.peers(tier);
+        let peers = self.others.peers(tier);
         match serving_obstacle(&unshared(&self.own.rules, &peers), &peers) {
             Some(obstacle)
                 if self.own.stance == Stance::Drained || self.own.stance.is_candidate() =>
@@ -216,7 +212,7 @@ impl RulesKeeper {
 
     /// The other proxies that are not known to have gone, and this one.
     pub fn all_proxies(&self, tier: &TierState) -> Vec<Peer> {
-        let mut proxies = self.peers(tier);
+        let mut proxies = self.others.peers(tier);
         proxies.push(self.as_peer());
         proxies
     }
@@ -240,8 +236,8 @@ impl RulesKeeper {
     }
 
     /// A proxy may have other rules now. Users follow them in a handshake, which cannot wait for the review.
-    pub fn rules_changed(&mut self, tier: &mut TierState) {
-        self.follow_serving(&self.peers(tier), tier);
+    fn rules_changed(&mut self, tier: &mut TierState) {
+        self.follow_serving(&self.others.peers(tier), tier);
         self.request_review();
     }
 
@@ -261,7 +257,6 @@ impl RulesKeeper {
             self.others.note_end(line, left, tier);
             return false;
         }
-        self.has_seen_hidden_rules |= may_hide_rules(line);
         if line.proxy != self.own.proxy {
             return self.others.take(line, tier);
         }
@@ -301,13 +296,8 @@ impl RulesKeeper {
     }
 
     /// Takes the stance that follows from all that is known now. It must come before a roll call is sent or signed.
-    pub fn review(
-        &mut self,
-        drained: BTreeSet<MemberId>,
-        tier: &mut TierState,
-        table: &mut impl Table,
-    ) {
-        self.drained = drained;
+    pub fn review(&mut self, has_left: bool, tier: &mut TierState, table: &mut impl Table) {
+        self.has_left = has_left;
         let stance = self.local_stance(table.proxy(), tier);
         let drift = self.drift(tier).filter(|_| stance.is_candidate());
         tier.refresh(table);
@@ -321,7 +311,7 @@ impl RulesKeeper {
         );
         self.outbid(tier);
         self.others.watch(&self.own.rules, tier);
-        let peers = self.peers(tier);
+        let peers = self.others.peers(tier);
         let obstacle = match self.own.stance {
             _ if drift.is_some() => serving_obstacle(&self.own.rules, &peers).or(drift),
             Stance::Waiting | Stance::Opening => self.try_to_open(&peers, tier),
@@ -343,7 +333,7 @@ impl RulesKeeper {
     fn drift(&mut self, tier: &TierState) -> Option<Obstacle> {
         let own = &self.configured.rules;
         let obstacle = drift::drift(self.own.proxy, own, &self.saved)?;
-        let peers = self.peers(tier);
+        let peers = self.others.peers(tier);
         let listed = Vec::from_iter(peers.iter().filter(|peer| tier.mesh.is_listed(peer.proxy)));
         if drift::is_confirmed(&obstacle, own, &listed, tier.mesh.listed().count()) {
             self.saved.clear();
@@ -365,16 +355,7 @@ impl RulesKeeper {
     }
 
     fn is_draining(&self) -> bool {
-        self.configured.service == Service::Mail && self.drained.contains(&self.own.proxy)
-    }
-
-    /// What an older proxy says itself counts more than a line from before it went back to that release.
-    fn peers(&self, tier: &TierState) -> Vec<Peer> {
-        let older = older::peers(&self.drained, tier);
-        let mut peers = self.others.peers(tier);
-        peers.retain(|peer| older.iter().all(|old| old.proxy != peer.proxy));
-        peers.extend(older);
-        peers
+        self.configured.service == Service::Mail && self.has_left
     }
 
     fn try_to_open(&mut self, peers: &[Peer], tier: &mut TierState) -> Option<Obstacle> {
@@ -383,10 +364,6 @@ impl RulesKeeper {
         let superior =
             serving_obstacle(&new, peers).or_else(|| commoner_rules(&self.own.rules, &new, peers));
         let obstacle = any_obstacle(&new, peers);
-        if self.has_served_unguarded() && (superior.is_some() || obstacle.is_some()) {
-            self.set_stance(Stance::Uninvolved, tier);
-            return None;
-        }
         if superior.is_some() {
             self.set_stance(Stance::Waiting, tier);
             return superior;
@@ -396,13 +373,6 @@ impl RulesKeeper {
             self.set_stance(Stance::Serving, tier);
         }
         obstacle
-    }
-
-    /// Whether the process before this one may have served by these rules without telling them. The difference then
-    /// exists already, and must stop nobody. So this proxy serves as an uninvolved one: all report its rules, and none
-    /// waits for it.
-    fn has_served_unguarded(&self) -> bool {
-        self.configured.was_taken_for_witness && self.has_seen_hidden_rules
     }
 
     /// The change has passed its check, so only a proxy that has opened at the same moment is in its way.

@@ -6,11 +6,9 @@
 //! |---|---|
 //! | `keeper` | this proxy's line, and when it begins to serve |
 //! | `peers` | the lines of the others, and whether they still count |
-//! | `older` | what neighbours of older releases tell |
 //! | `standbys` | the commands that wait until all proxies have the same standby |
 
 mod keeper;
-mod older;
 mod peers;
 mod standbys;
 
@@ -75,8 +73,8 @@ impl Ring {
         keeper.map_or_else(Vec::new, |keeper| keeper.lines(&self.tier))
     }
 
-    /// Takes the [`Ring::rules_lines`] of the process before, which are none if that is older. Before any input, and
-    /// behind the lease and the records.
+    /// Takes the [`Ring::rules_lines`] of the process before. Before any input, and behind
+    /// the lease and the records.
     pub fn restore_rules<T: Table>(&mut self, lines: &[RulesLine], table: &mut T) {
         if let Some(keeper) = &mut self.rules {
             keeper.restore(lines, &mut self.tier);
@@ -101,7 +99,11 @@ impl Ring {
             && keeper.is_review_due(&self.tier)
         {
             let drained = self.roll_calls.absent_proxies(&self.tier.mesh);
-            keeper.review(drained, &mut self.tier, table);
+            keeper.review(
+                drained.contains(&self.tier.mesh.me()),
+                &mut self.tier,
+                table,
+            );
         }
     }
 }

@@ -1,14 +1,14 @@
 //! The last RULES line of each other proxy, and whether it still counts.
 //!
-//! Proxies whose rules differ repeat their lines, so silence shows that one has gone or runs an older release. With
-//! fencing that is not enough: a silent proxy counts for as long as roll calls list its lease.
+//! Proxies whose rules differ repeat their lines, so silence shows that one has gone, or is behind Dovecot's director.
+//! With fencing that is not enough: a silent proxy counts for as long as roll calls list its lease.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::Mono;
 use crate::members::MAX_MEMBERS;
-use crate::placement_rules::{Contact, Peer, differ, may_hide_rules};
+use crate::placement_rules::{Contact, Peer, differ};
 use crate::ring::leases::{LEASE, RollOutcome, SILENT_AFTER, fingerprint, predecessor_fingerprint};
 use crate::ring::tier::TierState;
 use homing_wire::ring::{Attendance, Fingerprint, MemberId, PlacementRule, RulesLine, Stance};
@@ -97,7 +97,7 @@ impl Known {
             let counts = majority.lists_lease_of(proxy) || is_new && self.line.stance.serves();
             counts.then_some(Contact::Leased)
         } else if self.is_overdue(majority.sent) {
-            // Its line would have come before the roll call. So it runs an older release, or is behind one.
+            // Its line would have come before the roll call. So Dovecot's director is in between.
             None
         } else if majority.is_recent(now) {
             Some(Contact::Heard)
@@ -218,13 +218,12 @@ impl PeerRules {
     }
 
     /// The lines for a new neighbour, or for the next process. With fencing its own roll calls say who has gone.
-    ///
-    /// A line that may hide rules stops nobody, and its proxy needs it after an upgrade, however long that takes.
     pub fn lines(&self, tier: &TierState) -> Vec<RulesLine> {
         let now = tier.now().mono;
-        let current = self.known.values().filter(|known| {
-            tier.has_fencing() || !known.is_overdue(now) || may_hide_rules(&known.line)
-        });
+        let current = self
+            .known
+            .values()
+            .filter(|known| tier.has_fencing() || !known.is_overdue(now));
         let ended = self.ended.iter().map(|(&proxy, ended)| RulesLine {
             proxy,
             number: ended.until.duration_since(now).as_millis() as u64,

@@ -109,9 +109,9 @@ fn a_user_who_is_never_silent_moves_between_two_sessions_or_near_the_end() {
 
 #[test]
 fn a_proxy_learns_which_of_its_users_are_silent_elsewhere() {
-    for (nodes, older, is_ann_silent) in [(1, None, true), (3, None, false), (3, Some(1), true)] {
+    for (nodes, dovecot, is_ann_silent) in [(1, None, true), (3, None, false), (3, Some(1), true)] {
         let mut world = World::new(nodes, 3);
-        world.older = older;
+        world.dovecot = dovecot;
         (0..nodes).for_each(|node| world.start(node));
         world.pass(5);
         busy(&mut world, nodes - 1, true);
@@ -123,7 +123,7 @@ fn a_proxy_learns_which_of_its_users_are_silent_elsewhere() {
         assert_eq!(
             world.nodes[0].users.silent_elsewhere,
             expected.collect(),
-            "{nodes}, {older:?}"
+            "{nodes}, {dovecot:?}"
         );
     }
 }
@@ -184,19 +184,19 @@ fn sessions_that_nobody_sees_into_count_as_busy() {
 
 #[test]
 fn it_is_refused_while_a_proxy_does_not_know_the_question() {
-    for older in 1..4 {
+    for dovecot in 1..4 {
         let mut world = World::new(4, 3);
-        world.older = Some(older);
+        world.dovecot = Some(dovecot);
         (0..4).for_each(|node| world.start(node));
         world.pass(5);
         world.login(0, ANN);
         let command = Request::Command(TierCommand::Move(UserHash(ANN), elsewhere(&world)));
         world.request(0, 1, &gracefully(command.clone(), 600));
         world.pass(1);
-        let refused = CommandError::NotGraceful(id(older));
+        let refused = CommandError::NotGraceful(id(dovecot));
         assert_eq!(answers(&mut world, 0), [Answer::Failed(refused.into())]);
         let told = |line: &str| line.starts_with("QUIET") || line.starts_with("NOT-ASKED");
-        let reached = |it: &(usize, usize, String)| it.1 == older && told(&it.2);
+        let reached = |it: &(usize, usize, String)| it.1 == dovecot && told(&it.2);
         assert!(!world.lines.iter().any(reached));
         world.request(0, 2, &command);
         assert_eq!(

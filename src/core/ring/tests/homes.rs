@@ -118,15 +118,15 @@ fn the_way_is_clear_only_when_the_sessions_at_the_old_tag_are_gone() {
 }
 
 #[test]
-fn a_ring_with_an_older_proxy_or_without_state_path_ends_no_session() {
-    let mut older = World::new(4, 2);
-    older.older = Some(2);
+fn a_ring_with_dovecots_director_or_without_state_path_ends_no_session() {
+    let mut mixed = World::new(4, 2);
+    mixed.dovecot = Some(2);
     let mut stateless = started(World::new(4, 2));
     stateless.nodes[2].users.homes.local.has_state_path = false;
     stateless.input(2, Input::Homes);
     stateless.pass(2);
     for (mut world, why) in [
-        (started(older), Unsupported::OldProxy(id(2))),
+        (started(mixed), Unsupported::Dovecot(id(2))),
         (stateless, Unsupported::NoStatePath(id(2))),
     ] {
         for node in [0, 1, 3] {

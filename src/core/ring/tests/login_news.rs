@@ -12,14 +12,14 @@ fn ring_with_right(level: RingLevel) -> (Scripted, ConnId, ConnId) {
         .tier
         .mesh
         .connection_mut(left)
-        .pretend_level(RingLevel::LOGINS);
+        .pretend_level(RingLevel::OWN);
     s.ring.tier.mesh.connection_mut(right).pretend_level(level);
     (s, left, right)
 }
 
 #[test]
-fn news_goes_on_once_and_not_to_an_older_proxy() {
-    let (mut s, left, right) = ring_with_right(RingLevel::LOGINS);
+fn news_goes_on_once_and_not_to_dovecot() {
+    let (mut s, left, right) = ring_with_right(RingLevel::OWN);
     s.say(left, &from("LOGIN", 31, 7, ASK));
     // The copy from the other side, our own, and one of no member.
     for (origin, number) in [(31, 7), (31, 6), (32, 9), (99, 9)] {
@@ -32,14 +32,14 @@ fn news_goes_on_once_and_not_to_an_older_proxy() {
     s.say(left, &from("LOGIN", 31, 1, ASK));
     assert!(s.all(right).contains(&from("LOGIN", 31, 1, ASK)));
 
-    let (mut s, left, right) = ring_with_right(RingLevel::V4);
+    let (mut s, left, right) = ring_with_right(RingLevel::Dovecot);
     s.say(left, &from("LOGIN", 31, 7, ASK));
     assert_eq!(s.read(right), [""; 0]);
 }
 
 #[test]
 fn a_neighbour_that_does_not_read_loses_news_and_not_its_connection() {
-    let (mut s, left, right) = ring_with_right(RingLevel::LOGINS);
+    let (mut s, left, right) = ring_with_right(RingLevel::OWN);
     let limits = Limits {
         output_buffer: 64 << 10,
         ..*s.ring.tier.limits()

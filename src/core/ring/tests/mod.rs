@@ -240,8 +240,8 @@ pub(super) struct World {
     pub(super) lines: Vec<(usize, usize, String)>,
     /// VERSION says nothing of Homing on its way.
     pub(super) plain: bool,
-    /// A node that takes the others for an older Homing, and is taken for one by them.
-    pub(super) older: Option<usize>,
+    /// A node that takes the others for Dovecot's directors, and is taken for one by them.
+    pub(super) dovecot: Option<usize>,
     /// Pairs of nodes whose connection went over to TLS.
     pub(super) secured: Vec<(usize, usize)>,
     /// Lines of these words are not delivered to this node, nor those that it sends.
@@ -296,7 +296,7 @@ impl World {
             mono: 1,
             lines: Vec::new(),
             plain: false,
-            older: None,
+            dovecot: None,
             secured: Vec::new(),
             held_back: None,
         };
@@ -472,11 +472,8 @@ impl World {
                 continue;
             };
             let mut text = String::from_utf8(bytes).unwrap();
-            if self.plain {
+            if self.plain || self.dovecot == Some(node) || self.dovecot == Some(other) {
                 text = text.replace("\thoming=20", "");
-            }
-            if self.older == Some(node) || self.older == Some(other) {
-                text = text.replace("\thoming=20", "\thoming=2");
             }
             if let Some((held, words)) = self.held_back
                 && (held == other || held == node)

@@ -64,15 +64,14 @@ fn many_users_take_few_lines_and_reach_everybody() {
 fn who_does_not_know_the_form_gets_lines_of_one_user() {
     let (mut s, left, right) = between();
     let mut hashes = 100..;
-    for (level, wanted) in [(0, 20), (1, 20), (2, 1)] {
-        let level = RingLevel::announced(level);
+    for (level, wanted) in [(RingLevel::Dovecot, 20), (RingLevel::OWN, 1)] {
         s.ring.tier.mesh.connection_mut(right).pretend_level(level);
         let lines: Vec<String> = { &mut hashes }.take(20).map(|n| s.user(n, 1, 0)).collect();
         let read: Vec<&str> = lines.iter().map(String::as_str).collect();
         s.batch(left, &read);
         let told = s.sent(right);
         assert_eq!(told.len(), wanted, "{level:?}: {told:?}");
-        if level < RingLevel::USERS {
+        if level == RingLevel::Dovecot {
             assert_eq!(told, lines);
         }
         assert!(s.sent(left).is_empty(), "it has said so itself");
@@ -86,7 +85,7 @@ fn nothing_overtakes_what_is_told_of_users() {
         .tier
         .mesh
         .connection_mut(right)
-        .pretend_level(RingLevel::USERS);
+        .pretend_level(RingLevel::OWN);
     let (first, last) = (s.user(1, 1, 0), s.user(2, 2, 0));
     let kick = from("USER-KICK", 31, 1, "a");
     s.batch(left, &[&first, &kick, &last, "NONSENSE"]);

@@ -296,10 +296,10 @@ fn nobody_waits_to_leave_a_backend_that_is_down() {
 }
 
 #[test]
-fn the_question_reaches_both_sides_of_an_older_proxy() {
+fn the_question_reaches_both_sides_of_dovecots_director() {
     for (asker, proxy) in [(0, 1), (0, 3), (1, 3), (3, 1)] {
         let mut world = World::new(4, 3);
-        world.older = Some(2);
+        world.dovecot = Some(2);
         let mut world = ring_with(world, proxy);
         world.request(asker, 1, &move_away(&world, ANN));
         world.pass(5);
@@ -307,8 +307,8 @@ fn the_question_reaches_both_sides_of_an_older_proxy() {
         end_tasks(&mut world);
         world.pass(1);
         assert_eq!(answers(&mut world, asker), ["Done"]);
-        let mut older = world.lines.iter().filter(|it| it.1 == 2);
-        assert!(!older.any(|it| it.2.starts_with("MAY-MOVE") || it.2 == "ASK-FIRST"));
+        let mut dovecot = world.lines.iter().filter(|it| it.1 == 2);
+        assert!(!dovecot.any(|it| it.2.starts_with("MAY-MOVE") || it.2 == "ASK-FIRST"));
     }
 }
 

@@ -11,26 +11,24 @@ fn ring_with_right(level: RingLevel) -> (Scripted, ConnId, ConnId) {
         .tier
         .mesh
         .connection_mut(left)
-        .pretend_level(RingLevel::QUERY);
+        .pretend_level(RingLevel::OWN);
     s.ring.tier.mesh.connection_mut(right).pretend_level(level);
     (s, left, right)
 }
 
 #[test]
-fn a_proxy_that_cannot_read_a_query_gets_none_and_is_named() {
-    for level in [RingLevel::Dovecot, RingLevel::announced(7)] {
-        let (mut s, left, right) = ring_with_right(level);
-        s.input(Input::Query(QueryInput::Ask(7, b"who")));
-        assert_eq!(s.read(left), [from("QUERY", 32, 7, "63\twho")]);
-        s.say(left, &from("QUERY", 31, 8, "63\twho"));
-        assert_eq!(s.read(right), [""; 0]);
-        let proxies = vec![(d(31), true), (d(32), true), (d(33), false)];
-        assert_eq!(s.queries[0], QueryEvent::Sent(7, proxies));
-    }
+fn dovecot_gets_no_query_and_is_named() {
+    let (mut s, left, right) = ring_with_right(RingLevel::Dovecot);
+    s.input(Input::Query(QueryInput::Ask(7, b"who")));
+    assert_eq!(s.read(left), [from("QUERY", 32, 7, "63\twho")]);
+    s.say(left, &from("QUERY", 31, 8, "63\twho"));
+    assert_eq!(s.read(right), [""; 0]);
+    let proxies = vec![(d(31), true), (d(32), true), (d(33), false)];
+    assert_eq!(s.queries[0], QueryEvent::Sent(7, proxies));
 }
 
 #[test]
-fn a_proxy_whose_version_is_still_unknown_is_not_called_old() {
+fn a_proxy_whose_version_is_still_unknown_is_not_taken_for_dovecot() {
     let mut s = Scripted::started(&Setup::default());
     s.reached(33);
     s.input(Input::Query(QueryInput::Ask(7, b"who")));
@@ -40,7 +38,7 @@ fn a_proxy_whose_version_is_still_unknown_is_not_called_old() {
 
 #[test]
 fn a_query_is_followed_once_and_answers_go_back_its_way() {
-    let (mut s, left, right) = ring_with_right(RingLevel::QUERY);
+    let (mut s, left, right) = ring_with_right(RingLevel::OWN);
     s.say(left, &from("QUERY", 31, 7, "63\twho"));
     s.say(right, &from("QUERY", 31, 7, "62\twho"));
     // Its asker is no member.
@@ -64,7 +62,7 @@ fn a_query_is_followed_once_and_answers_go_back_its_way() {
 
 #[test]
 fn a_local_query_sends_no_line_and_has_no_limit() {
-    let (mut s, left, right) = ring_with_right(RingLevel::QUERY);
+    let (mut s, left, right) = ring_with_right(RingLevel::OWN);
     for number in 0..300 {
         s.input(Input::Query(QueryInput::AskSelf(number, b"who")));
         let id = QueryId {
@@ -84,7 +82,7 @@ fn a_local_query_sends_no_line_and_has_no_limit() {
 
 #[test]
 fn a_long_answer_waits_for_a_neighbour_that_does_not_read() {
-    let (mut s, left, _) = ring_with_right(RingLevel::QUERY);
+    let (mut s, left, _) = ring_with_right(RingLevel::OWN);
     s.say(left, &from("QUERY", 31, 7, "63\twho"));
     let (asker, answer) = (d(31), vec![b'x'; 200_000]);
     let input = QueryInput::Answer(QueryId { asker, number: 7 }, &answer);

@@ -1,4 +1,4 @@
-//! RULES, and what older neighbours tell in its place. The simulator has the rings of several such proxies.
+//! RULES. The simulator has the rings of several such proxies.
 
 use super::scripted::{Scripted, Setup, from, whole};
 use super::*;
@@ -9,7 +9,6 @@ use homing_wire::ring::{PlacementRule, RingLevel};
 fn rules(expiry: u32, domain: &str) -> ConfiguredRules {
     ConfiguredRules {
         service: Service::Mail,
-        was_taken_for_witness: false,
         rules: vec![
             PlacementRule::new("director_user_expire", expiry, &format!("{expiry} s")),
             PlacementRule::new("auth_default_domain", meaning::of_domain(domain), domain),
@@ -17,23 +16,33 @@ fn rules(expiry: u32, domain: &str) -> ConfiguredRules {
     }
 }
 
-fn serving_between(level: RingLevel) -> (Scripted, ConnId, ConnId) {
+fn serving_between_homing() -> (Scripted, ConnId, ConnId) {
     let (mut s, left, right) = whole(&Setup::default());
     for id in [left, right] {
-        s.ring.tier.mesh.connection_mut(id).pretend_level(level);
+        s.ring
+            .tier
+            .mesh
+            .connection_mut(id)
+            .pretend_level(RingLevel::OWN);
     }
     s.ring.enable_rules(rules(900, ""));
     (s, left, right)
 }
 
+/// The line of a serving .31 that tells only its expiry.
+fn expiry_line(number: u32, expiry: u32) -> String {
+    let rule = format!("5\tdirector_user_expire\t{expiry}\t{expiry}\t{expiry} s");
+    from("RULES", 31, number, &rule)
+}
+
 #[test]
-fn only_what_an_older_neighbour_tells_is_a_difference() {
-    let (mut s, left, _) = serving_between(RingLevel::V12);
+fn only_what_a_neighbour_tells_is_a_difference() {
+    let (mut s, left, _) = serving_between_homing();
     let accepts = |s: &Scripted, new| s.ring.check_rules(&new, &Standbys::new()).is_ok();
-    s.say(left, "SETTINGS\t1\t900\t0");
+    s.say(left, &expiry_line(7, 900));
     assert!(accepts(&s, rules(900, "example.org")) && !accepts(&s, rules(600, "")));
 
-    s.say(left, "SETTINGS\t1\t600\t0");
+    s.say(left, &expiry_line(8, 600));
     let logged = s.events.last().unwrap().to_string();
     assert!(
         logged.contains("(\"900 s\" here, \"600 s\" there)"),
@@ -46,15 +55,7 @@ fn only_what_an_older_neighbour_tells_is_a_difference() {
 
 #[test]
 fn a_line_goes_on_once_and_ours_is_repeated_only_while_rules_differ() {
-    let (mut s, left, right) = serving_between(RingLevel::RULES);
-    let line = |number, expiry| {
-        from(
-            "RULES",
-            31,
-            number,
-            &format!("5\tdirector_user_expire\t{expiry}\t{expiry}\tx"),
-        )
-    };
+    let (mut s, left, right) = serving_between_homing();
     let sent = |s: &mut Scripted| {
         Vec::from_iter(
             s.all(right)
@@ -63,44 +64,37 @@ fn a_line_goes_on_once_and_ours_is_repeated_only_while_rules_differ() {
         )
     };
     for number in [7, 7, 6] {
-        s.say(left, &line(number, 900));
+        s.say(left, &expiry_line(number, 900));
     }
     s.pass(2);
-    assert_eq!(sent(&mut s), [line(7, 900)]);
-    s.say(left, &line(8, 600));
+    assert_eq!(sent(&mut s), [expiry_line(7, 900)]);
+    s.say(left, &expiry_line(8, 600));
     assert_eq!(sent(&mut s).len(), 2);
     s.pass(1);
     assert_eq!(sent(&mut s).len(), 1);
 }
 
 #[test]
-fn only_a_former_witness_of_an_older_release_goes_on_with_its_difference() {
-    let (older, newer) = ("0", "0\tclients\t0\t0\tnone");
-    for (was_taken_for_witness, last_line, gate) in [
-        (true, older, RulesGate::Open),
-        (true, newer, RulesGate::Blocked),
-        (false, older, RulesGate::Blocked),
-    ] {
+fn a_former_witness_waits_for_other_rules() {
+    for last_line in ["0", "0\tclients\t0\t0\tnone"] {
         let mut s = Scripted::started(&Setup::default());
         s.ring.enable_rules(ConfiguredRules {
             service: Service::Lookups,
-            was_taken_for_witness,
             ..rules(900, "")
         });
         let right = s.answered(33);
-        s.ring
-            .tier
-            .mesh
-            .connection_mut(right)
-            .pretend_level(RingLevel::RULES);
+        let peer = s.ring.tier.mesh.connection_mut(right);
+        peer.pretend_level(RingLevel::OWN);
         s.say(
             right,
             &from("RULES", 33, 7, "5\tauth_default_domain\t1\t1\tx"),
         );
         s.say(right, &from("RULES", 32, 7, last_line));
-        assert_eq!(s.ring.snapshot().rules_gate, gate, "{last_line}");
-        let differences = s.ring.view().rules.differences;
-        assert_eq!(differences.len(), usize::from(gate == RulesGate::Open));
+        assert_eq!(
+            s.ring.snapshot().rules_gate,
+            RulesGate::Blocked,
+            "{last_line}"
+        );
     }
 }
 

@@ -35,9 +35,9 @@ impl TierState {
             .roll_call_is_home(outcome, renewal, is_ending, &self.mesh);
     }
 
-    /// `older_proxy`: a neighbour that cannot dial named backends.
-    pub fn show_locators(&mut self, older_proxy: Option<MemberId>) {
-        let shown = self.locators.shown().beside(older_proxy);
+    /// `dovecot`: a neighbour that cannot dial named backends.
+    pub fn show_locators(&mut self, dovecot: Option<MemberId>) {
+        let shown = self.locators.shown().beside(dovecot);
         self.is_stale |= self.builder.set_locators(shown);
     }
 

@@ -6,7 +6,7 @@ use crate::ring::moves::UserMoves;
 use crate::ring::tier::TierState;
 use crate::snapshot::Snapshot;
 use crate::users::{Entry, SHARDS};
-use homing_wire::ring::{Command, HandUser, HandUsers, Hash, RingLevel};
+use homing_wire::ring::{Command, HandUser, HandUsers, Hash};
 
 /// Users are written until this many bytes wait, and more when those are gone.
 const SLICE: usize = 128 * 1024;
@@ -49,7 +49,7 @@ impl Feed {
         let may_lack_users = |peer: &PeerConnection| {
             peer.is_dialler()
                 && (peer.is_joining() || tier.has_fencing())
-                && peer.knows(RingLevel::USERS)
+                && peer.is_homing()
                 && peer.exchange().has_our_backends
         };
         for id in tier.mesh.connection_ids(may_lack_users) {

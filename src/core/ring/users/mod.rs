@@ -22,9 +22,7 @@ use crate::users::{
 };
 use crate::{BackendSlot, Mono, UserHash, UserKey, Wall};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{
-    Broadcast, Command, HandUser, HandUsers, Hash, MemberId, Origin, RingLevel,
-};
+use homing_wire::ring::{Broadcast, Command, HandUser, HandUsers, Hash, MemberId, Origin};
 
 mod asking;
 mod confirming;
@@ -137,12 +135,6 @@ impl UserLines {
     /// Takes a line that announces users into the batch. Returns false for any other line.
     pub fn read<T: Table>(&mut self, command: &Command<'_>, line: &mut LineContext<'_, T>) -> bool {
         match command {
-            // An older Homing has written this before it read our VERSION. The entry may be of any age.
-            Command::User { time: None, .. }
-                if line.tier.mesh.peer_knows(line.id, RingLevel::USERS) =>
-            {
-                line.tier.mesh.charge(IDLE_LINE)
-            }
             Command::User { backend, .. } | Command::Users(HandUsers { backend, .. })
                 if has_crossed_a_flush(*backend, line.id, line.tier) => {}
             Command::User {

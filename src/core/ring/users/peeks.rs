@@ -8,12 +8,11 @@ use crate::ring::tier::TierState;
 use crate::users::{Home, shard_of};
 use crate::{UserHash, UserKey};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Command, Hash, RingLevel};
+use homing_wire::ring::{Command, Hash};
 
-/// Sends PEEK to the proxy that is sending its users. Beside an older one the login waits for those.
+/// Sends PEEK to the proxy that is sending its users.
 pub(super) fn ask(key: UserKey, tier: &mut TierState) {
     if let Some(informant) = tier.mesh.informant()
-        && tier.mesh.peer_knows(informant, RingLevel::PEEK)
         && let Some(hash) = Hash::new(key.hash.0)
     {
         let tag = tier.backends().tag_name(key.tag).to_vec().into();

@@ -169,7 +169,7 @@ fn a_roll_entry() -> impl Strategy<Value = RollEntry> {
         Attendance::Present,
         Attendance::Busy,
         Attendance::Leased,
-        Attendance::Older,
+        Attendance::Dovecot,
     ]);
     let remark = prop_oneof![
         prop::sample::select(&[
@@ -389,7 +389,7 @@ fn a_line_about_homes() -> BoxedStrategy<Command<'static>> {
         prop::collection::vec(question, 0..60),
     );
     let round = fields.prop_map(
-        |(asker, head, [differs, lacks_state, is_old], mut questions)| {
+        |(asker, head, [differs, lacks_state, dovecot], mut questions)| {
             let (([number, turns, hops], ends_sessions, digest), mut size) = (head, 0);
             questions.retain(|it| {
                 size += it.size().unwrap();
@@ -404,7 +404,7 @@ fn a_line_about_homes() -> BoxedStrategy<Command<'static>> {
                 digest,
                 differs,
                 lacks_state,
-                is_old,
+                dovecot,
                 questions,
             })
         },

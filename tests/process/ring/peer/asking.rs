@@ -121,7 +121,7 @@ fn a_joining_proxy_asks_inside_tls_for_thousands_of_users() {
         .map(|n| format!("HOST\t10.2.0.{n}\t100\t\tU0\t\n"))
         .collect();
     neighbour.say(&format!(
-        "VERSION\tdirector\t1\t9\thoming=4\nME\t{}\t{PORT}\t{}\nHOST-HAND-START\t1\n{hosts}HOST-HAND-END\t1\n",
+        "VERSION\tdirector\t1\t9\thoming=20\nME\t{}\t{PORT}\t{}\nHOST-HAND-START\t1\n{hosts}HOST-HAND-END\t1\n",
         ring.other,
         seconds()
     ));

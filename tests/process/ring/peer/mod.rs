@@ -7,6 +7,7 @@ mod interop;
 mod neighbour;
 mod peeks;
 mod tls;
+mod too_old;
 
 use std::time::{Duration, SystemTime};
 

@@ -163,7 +163,7 @@ fn who_demands_tls_says_nothing_plain_but_its_name() {
     let mut stream = ring.dialled();
     quiet(&mut stream);
     stream
-        .write_all(format!("VERSION\tdirector\t1\t9\thoming=2\ttls\n{me}").as_bytes())
+        .write_all(format!("VERSION\tdirector\t1\t9\thoming=20\ttls\n{me}").as_bytes())
         .unwrap();
     assert_eq!(said(&mut stream, |all| all.len() >= 9), b"STARTTLS\n");
     stream.write_all(b"STARTTLS\n").unwrap();

@@ -38,6 +38,11 @@ impl PeerConnection {
         self.is_greeted = true;
     }
 
+    /// Whether our lines are written.
+    pub fn is_greeted(&self) -> bool {
+        self.is_greeted
+    }
+
     /// Discards our further lines until [`PeerConnection::accept_version`].
     pub fn mute_until_version(&mut self) {
         self.is_greeted = false;

@@ -43,7 +43,7 @@ pub(crate) struct PeerVersion {
     pub is_joining: bool,
     /// The peer began alone, and has been in no ring with others since.
     pub began_alone: bool,
-    /// How the peer joins. `None`: it does not, or its level does not say.
+    /// How the peer joins. `None`: it does not, or it is Dovecot's director.
     pub join_kind: Option<JoinKind>,
 }
 
@@ -149,8 +149,6 @@ pub(crate) struct PeerConnection {
     unsent: usize,
     /// When the connection's handshake was complete.
     established: Option<Mono>,
-    /// How many bytes had been queued for the peer at its last input.
-    queued_at_input: u64,
     /// The dialled member was a Homing proxy when it was met last.
     expects_homing: bool,
     /// The last time that something came in or, of our users, went out.
@@ -207,7 +205,6 @@ impl PeerConnection {
             out: Vec::new(),
             unsent: 0,
             established: None,
-            queued_at_input: 0,
             expects_homing: false,
             progress: now,
             ping: None,
@@ -268,6 +265,7 @@ impl PeerConnection {
         self.role == Role::Dialler
     }
 
+    /// False: the peer is Dovecot's director, or has not said VERSION yet.
     pub fn is_homing(&self) -> bool {
         self.version.level > RingLevel::Dovecot
     }
@@ -277,9 +275,9 @@ impl PeerConnection {
         except.is_none() || self.member != except
     }
 
-    /// Whether the peer has announced this level of Homing's extensions, or a higher one.
-    pub fn knows(&self, level: RingLevel) -> bool {
-        self.version.level >= level
+    /// Whether the peer has announced a level that is refused.
+    pub fn is_too_old(&self) -> bool {
+        self.version.level == RingLevel::TooOld
     }
 
     /// Whether the peer was in no complete ring when it sent VERSION.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::PeerConnection;
 use crate::Mono;
 use crate::ring::driver::{ConnId, Limits, Now};
-use homing_wire::ring::{JoinKind, Load, RingLevel, Role};
+use homing_wire::ring::{JoinKind, Load, Role};
 
 /// The wait for a TCP connection. The kernel has asked three times by then.
 const DIAL_LIMIT: Duration = Duration::from_secs(4);
@@ -43,9 +43,6 @@ const PING_NOT_SYNCED: Duration = Duration::from_secs(1);
 /// A Homing proxy that is silent for this long after a PING is given up, whatever the settings allow. Changes of
 /// backends wait for it, and new users for them.
 const SILENT_HOMING: Duration = Duration::from_secs(6);
-/// [`SILENT_HOMING`] does not apply to a peer without KEEPALIVE that was sent this many bytes since its last input:
-/// PING is behind them.
-const MUCH_UNHEARD: u64 = 256 << 10;
 
 /// After this silence behind a PING the connection may be dead although the proxy lives. A Homing proxy is
 /// dialled once more then, and again after as long. It is not given up before the other limits.
@@ -319,9 +316,7 @@ impl PeerConnection {
             let at = self.clock.measure_at().map_or(silent, |at| at.min(silent));
             return Timeout::new(at, Due::Ping);
         };
-        let unheard = self.tally.queued() - self.queued_at_input;
-        let would_answer = unheard < MUCH_UNHEARD || self.knows(RingLevel::KEEPALIVE);
-        let idle = if self.is_homing() && would_answer {
+        let idle = if self.is_homing() {
             limits.ping_idle.min(SILENT_HOMING)
         } else {
             limits.ping_idle

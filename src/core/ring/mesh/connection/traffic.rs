@@ -16,7 +16,7 @@ impl PeerConnection {
 
     /// Whether a command may be written: the peer understands it, and has our first lines.
     pub fn takes(&self, min_minor: u32, min_level: RingLevel) -> bool {
-        let is_understood = self.version.minor >= min_minor && self.knows(min_level);
+        let is_understood = self.version.minor >= min_minor && self.version.level >= min_level;
         self.is_connected && self.is_greeted && is_understood
     }
 
@@ -60,7 +60,6 @@ impl PeerConnection {
     pub fn begin_read(&mut self, bytes: usize, now: Now) -> Option<Splitter> {
         self.heard(now.mono);
         self.tally.read(bytes, now.wall);
-        self.queued_at_input = self.tally.queued();
         self.probed = None;
         (!self.is_sent_away()).then(|| std::mem::take(&mut self.splitter))
     }

@@ -183,20 +183,6 @@ fn no_user_is_announced_to_a_peer_whose_version_is_not_known_yet() {
     assert_eq!(s.sent(newcomer), [old]);
 }
 
-/// An older Homing that has served alone announces its saved users, also before it has read our VERSION.
-#[test]
-fn a_homing_that_names_no_time_does_not_undo_a_move_that_it_has_missed() {
-    let mut s = Scripted::started(&Setup::default());
-    s.pass(1);
-    let homing = |flag| format!("{VERSION}\thoming=4\t{flag}");
-    let (joining, me, moved) = (s.accept(31), s.me(31), s.user(5, 3, 20));
-    s.batch(joining, &[&homing("joining"), &me, "DONE", &moved]);
-    let (alone, me) = (s.reached(33), s.me(33));
-    let saved = "USER\t5\t10.0.0.1";
-    s.batch(alone, &[&homing("recalls"), &me, saved]);
-    assert_eq!(s.known(5), Some((backend(3), 20, false)));
-}
-
 #[test]
 fn a_version_is_checked() {
     let wrong = |line: &str| {

@@ -4,7 +4,6 @@ use super::*;
 use crate::ring::driver::Notice;
 
 const HOMING: &str = "VERSION\tdirector\t1\t9\thoming=20";
-const RELEASED: &str = "VERSION\tdirector\t1\t9\thoming=16";
 const BLOCK: [&str; 5] = [
     "HOST-HAND-START\t1",
     "HOST\t10.0.0.1\t100",
@@ -73,8 +72,8 @@ fn done_waits_for_the_backlog_behind_a_slow_table() {
 }
 
 #[test]
-fn done_does_not_wait_beside_an_older_proxy_or_after_an_upgrade() {
-    let (mut s, _, right) = being_fed(RELEASED);
+fn done_does_not_wait_beside_dovecot_or_after_an_upgrade() {
+    let (mut s, _, right) = being_fed(VERSION);
     assert!(has_said_done(&mut s, right));
 
     let mut s = Scripted::new(&Setup::default());

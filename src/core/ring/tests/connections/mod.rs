@@ -12,6 +12,7 @@ mod places;
 mod rewiring;
 mod syncs;
 mod timers;
+mod too_old;
 
 /// Among four others, .34 to .32 downwards to the right and .31 to the left of .33.
 fn five(us: u8) -> Setup {
