@@ -246,7 +246,7 @@ impl Dump {
 
 /// A backend as the file has it: its address, or `name:HOST`.
 fn written(backend: BackendId, name: Option<&DnsName>) -> String {
-    name.map_or_else(|| backend.released_text(), with_prefix)
+    name.map_or_else(|| backend.wire_text(), with_prefix)
 }
 
 fn name_in(text: &str) -> Option<DnsName> {

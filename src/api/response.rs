@@ -208,7 +208,7 @@ impl From<&Answer> for Response {
         Response::Status(match answer {
             Answer::Done | Answer::MoveRates(_) => Reply::Ok,
             Answer::Unconfirmed(proxies) => {
-                let addresses = proxies.iter().map(|it| it.released_form());
+                let addresses = proxies.iter().map(|it| it.wire_form());
                 return Response::Unconfirmed(addresses.map(|it| it.to_string()).collect());
             }
             Answer::Failed(RequestError::TimedOut) => Reply::SyncTimedOut,

@@ -127,7 +127,7 @@ pub enum NoAnswer {
 
 /// What reports of the tier call a proxy.
 pub fn proxy_name(proxy: MemberId) -> String {
-    match proxy.released_form().port() {
+    match proxy.wire_form().port() {
         0 => ALONE.to_owned(),
         _ => proxy.to_string(),
     }

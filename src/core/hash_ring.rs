@@ -62,7 +62,7 @@ impl HashRing {
         for (rank, (backend, weight, _)) in
             after.iter().enumerate().filter(|(rank, _)| is_new(*rank))
         {
-            let label = backend.released_text();
+            let label = backend.wire_text();
             let rank = rank as u32;
             nodes.extend((0..*weight).map(|i| Node {
                 point: point(&label, i),
@@ -270,7 +270,7 @@ mod tests {
             let mut nodes = Vec::new();
             for (rank, (backend, weight, _)) in backends.iter().enumerate() {
                 for i in 0..*weight {
-                    let digest = Md5::digest(format!("{}-{i}", backend.released_text()));
+                    let digest = Md5::digest(format!("{}-{i}", backend.wire_text()));
                     let point = u32::from_be_bytes(digest[..4].try_into().expect("four bytes"));
                     nodes.push(Node {
                         point,

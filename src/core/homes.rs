@@ -104,7 +104,7 @@ pub struct ProxyName(pub MemberId);
 
 impl fmt::Display for ProxyName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0.released_form().port() {
+        match self.0.wire_form().port() {
             0 => f.write_str("this proxy"),
             _ => write!(f, "proxy {}", self.0),
         }

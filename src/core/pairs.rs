@@ -76,7 +76,7 @@ pub fn digest(standbys: &Standbys) -> u32 {
     let mut crc = crc32fast::Hasher::new();
     for (tag, standby) in standbys {
         crc.update(tag);
-        crc.update(format!("\t{}\n", standby.backend.released_text()).as_bytes());
+        crc.update(format!("\t{}\n", standby.backend.wire_text()).as_bytes());
         if standby.is_manual {
             crc.update(b"manual\n");
         }

@@ -346,7 +346,7 @@ pub fn named(protocol: Protocol, mut line: String) -> String {
 fn push_proxied(line: &mut String, user: &[u8], backend: Option<BackendService>) {
     line.push_str("proxy(");
     push_shown(line, user);
-    match backend.map(BackendService::released_form) {
+    match backend.map(BackendService::wire_form) {
         Some(SocketAddr::V4(backend)) => {
             line.push(',');
             push_ip(line, (*backend.ip()).into());

@@ -341,7 +341,7 @@ impl Outcomes {
     }
 
     fn shard(&self, backend: Option<BackendId>) -> &Mutex<OutcomeLog> {
-        let low_bits = match backend.map(BackendId::released_form) {
+        let low_bits = match backend.map(BackendId::wire_form) {
             Some(IpAddr::V4(address)) => address.to_bits(),
             Some(IpAddr::V6(address)) => address.to_bits() as u32,
             None => 0,

@@ -1,7 +1,7 @@
 //! Who a proxy or a backend is, apart from where it is.
 //!
 //! An id has the shape of an address, since lines, state files and JSON have always shown it so. It converts to one only by
-//! name: `released_form` to write or store it, `default_locator` for one that has never been given another locator.
+//! name: `wire_form` to write or store it, `default_locator` for one that has never been given another locator.
 //! `Display` is for operators: it shows the DNS name if the process knows one, so no key, line or file may use it.
 
 use std::borrow::Cow;
@@ -42,7 +42,7 @@ impl MemberId {
     }
 
     /// The id as lines and stored data have it. The proxy need not listen there.
-    pub const fn released_form(self) -> SocketAddr {
+    pub const fn wire_form(self) -> SocketAddr {
         SocketAddr::new(self.ip, self.port)
     }
 
@@ -53,14 +53,14 @@ impl MemberId {
 }
 
 impl From<SocketAddr> for MemberId {
-    fn from(released_form: SocketAddr) -> MemberId {
-        MemberId::new(released_form.ip(), released_form.port())
+    fn from(wire_form: SocketAddr) -> MemberId {
+        MemberId::new(wire_form.ip(), wire_form.port())
     }
 }
 
 impl fmt::Display for MemberId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        display_with_port(self.released_form(), f)
+        display_with_port(self.wire_form(), f)
     }
 }
 
@@ -71,14 +71,14 @@ fn display_with_port(id: SocketAddr, f: &mut fmt::Formatter<'_>) -> fmt::Result 
     }
 }
 
-/// An id serialises in its released form, and inside [`crate::name_text::Named`] as it displays.
+/// An id serialises in its wire form, and inside [`crate::name_text::Named`] as it displays.
 macro_rules! serialize_ids {
     ($($id:ty),*) => {$(
         impl Serialize for $id {
             fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
                 match is_in_named() {
                     true => serializer.collect_str(self),
-                    false => self.released_form().serialize(serializer),
+                    false => self.wire_form().serialize(serializer),
                 }
             }
         }
@@ -137,12 +137,12 @@ impl BackendId {
     }
 
     /// The id as lines and stored data have it. The backend need not be there.
-    pub const fn released_form(self) -> IpAddr {
+    pub const fn wire_form(self) -> IpAddr {
         self.0
     }
 
-    /// The text of [`BackendId::released_form`] in lines and on the hash ring.
-    pub fn released_text(self) -> String {
+    /// The text of [`BackendId::wire_form`] in lines and on the hash ring.
+    pub fn wire_text(self) -> String {
         ip_text(self.0)
     }
 
@@ -227,7 +227,7 @@ impl BackendService {
     }
 
     /// The service as stored data has it. The backend need not be there.
-    pub const fn released_form(self) -> SocketAddr {
+    pub const fn wire_form(self) -> SocketAddr {
         self.0
     }
 }

@@ -51,7 +51,7 @@ fn showing<T>(names: Names, work: impl FnOnce() -> T) -> T {
     result
 }
 
-/// Displays ids in their released form during `work`, for text that proxies of different releases compare.
+/// Displays ids in their wire form during `work`, for text that proxies of different releases compare.
 pub fn with_released_ids<T>(work: impl FnOnce() -> T) -> T {
     showing(Names::Nowhere, work)
 }
@@ -155,7 +155,7 @@ mod tests {
             let id: IpAddr = text.parse().unwrap();
             assert_eq!(replaced(text), BackendId::new(id).to_string());
             let proxy = MemberId::new(id, 9090);
-            let on_the_wire = proxy.released_form().to_string();
+            let on_the_wire = proxy.wire_form().to_string();
             assert_eq!(proxy.to_string(), replaced(&on_the_wire));
         }
     }

@@ -125,7 +125,7 @@ pub enum FailoverCause {
 
 /// The text of a failover's record.
 pub fn failover_text(standby: BackendId, cause: FailoverCause) -> String {
-    let standby = standby.released_text();
+    let standby = standby.wire_text();
     match cause {
         FailoverCause::PrimariesDown => format!("{standby} took over, {ALL_DOWN}"),
         FailoverCause::Command => format!("{standby} took over by an operator's command"),
@@ -174,7 +174,7 @@ impl<'a> Promotion<'a> {
         match self {
             Promotion::Primary => None,
             Promotion::Standby => Some(PROMOTED.to_owned()),
-            Promotion::Running(proxy) => Some(format!("{RUNNING}{}", proxy.released_form())),
+            Promotion::Running(proxy) => Some(format!("{RUNNING}{}", proxy.wire_form())),
             Promotion::Failed(why) => Some(format!("{FAILED}{why}")),
         }
     }

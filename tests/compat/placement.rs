@@ -92,7 +92,7 @@ fn placed(list: &Backends, ring: &HashRing, hash: UserHash) -> String {
         .lookup(hash)
         .map(|slot| list.by_slot(slot).expect("a slot of the list"));
     backend
-        .map(|backend| backend.id.released_text())
+        .map(|backend| backend.id.wire_text())
         .unwrap_or_default()
 }
 
@@ -101,7 +101,7 @@ fn points(list: &Backends) -> Vec<(u32, String)> {
         list.by_slot(slot)
             .expect("a slot of the list")
             .id
-            .released_text()
+            .wire_text()
     };
     list.ring(TagId(0))
         .iter()
@@ -276,7 +276,7 @@ fn recorded_users_name_by_name() {
 #[test]
 fn recorded_addresses_print_alike() {
     for row in table("recorded_addresses.tsv").1 {
-        assert_eq!(ip(&row[0]).released_text(), row[1]);
+        assert_eq!(ip(&row[0]).wire_text(), row[1]);
     }
 }
 

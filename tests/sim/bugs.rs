@@ -234,8 +234,7 @@ fn hash(line: &[u8]) -> Option<u32> {
 
 /// Whether a line's origin is this proxy.
 fn is_by(writer: MemberId, line: &[u8]) -> bool {
-    line.split(|byte| *byte == b'\t').nth(1)
-        == Some(writer.released_form().ip().to_string().as_bytes())
+    line.split(|byte| *byte == b'\t').nth(1) == Some(writer.wire_form().ip().to_string().as_bytes())
         && line.split(|byte| *byte == b'\t').nth(2)
-            == Some(writer.released_form().port().to_string().as_bytes())
+            == Some(writer.wire_form().port().to_string().as_bytes())
 }

@@ -283,7 +283,7 @@ impl Node {
     }
 
     fn offset(&self) -> u64 {
-        u64::from(self.id.released_form().port()) * 77 * SECOND + u64::from(self.boot)
+        u64::from(self.id.wire_form().port()) * 77 * SECOND + u64::from(self.boot)
             - self.stood_still
     }
 

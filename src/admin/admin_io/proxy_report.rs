@@ -37,7 +37,7 @@ pub(super) fn make(daemon: &DaemonHandles) -> ProxyReport {
         spellings: mail.spellings(clock::mono()),
         unreachable: unreachable
             .into_iter()
-            .map(|(proxy, since)| (proxy.released_form().to_string(), since.0))
+            .map(|(proxy, since)| (proxy.wire_form().to_string(), since.0))
             .collect(),
         drain_operators: commands.drains().collect(),
         limit_warnings: mail

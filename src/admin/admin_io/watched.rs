@@ -246,7 +246,7 @@ fn is_of_spare_auth_server(fault: &TlsFault, config: &Config) -> bool {
     let AuthServerAddress::Tcp { server, .. } = &auth.place else {
         return false;
     };
-    server.addresses().first() != Some(&fault.address.released_form())
+    server.addresses().first() != Some(&fault.address.wire_form())
 }
 
 fn tls_failure(fault: &TlsFault) -> TlsCheckFailure {

@@ -110,7 +110,7 @@ pub(super) async fn show(call: Call) -> Answer {
 pub(super) async fn health(call: Call) -> Answer {
     let wanted = call.args.wanted()?;
     let rows = call.proxy().await?.rows(&Command::HealthList).await?;
-    let (items, next) = wanted.part(rows, |row: &HealthRow| Some(row.backend.released_form()));
+    let (items, next) = wanted.part(rows, |row: &HealthRow| Some(row.backend.wire_form()));
     json(&doc::HealthRows { items, next })
 }
 
@@ -127,7 +127,7 @@ pub(super) async fn drains(call: Call) -> Answer {
     let wanted = call.args.wanted()?;
     let mut proxy = call.proxy().await?;
     let rows = proxy.rows::<DrainRow>(&Command::DrainList).await?;
-    let (rows, next) = wanted.part(rows, |row| Some(row.backend.released_form()));
+    let (rows, next) = wanted.part(rows, |row| Some(row.backend.wire_form()));
     let backends = proxy.hosts().await?;
     let drain = |row: &DrainRow| Drain::of(row.backend, &rows, &backends, clock::real().0);
     let items = rows.iter().map(drain).collect();

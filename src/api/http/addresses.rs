@@ -28,7 +28,7 @@ pub fn address(text: &str) -> Result<IpAddr, Problem> {
 /// # Errors
 /// The text is neither an address nor a name.
 pub fn cursor_address(text: &str) -> Result<IpAddr, Problem> {
-    let id = |name: DnsName| BackendId::of_name(&name).released_form();
+    let id = |name: DnsName| BackendId::of_name(&name).wire_form();
     address(text).or_else(|problem| text.parse().map(id).map_err(|_| problem))
 }
 

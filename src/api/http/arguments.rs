@@ -155,7 +155,7 @@ impl Arguments {
         for (field, text) in self.path.iter().chain(&self.query) {
             let is_backend = matches!(field.as_str(), "address" | "backend");
             let text = match is_backend && address(text).is_err() {
-                true => self.known_backend(text)?.released_text(),
+                true => self.known_backend(text)?.wire_text(),
                 false => text.clone(),
             };
             let value = match field.as_str() {

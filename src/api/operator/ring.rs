@@ -91,7 +91,7 @@ impl Operation for ChangeProxy {
         let (ip, address) = match &self.proxy {
             ProxyAddress::Ip(ip) => (*ip, host_text(*ip)),
             ProxyAddress::Name(WrittenName(name)) => (
-                MemberId::of_name(name, 0).released_form().ip(),
+                MemberId::of_name(name, 0).wire_form().ip(),
                 name.to_string(),
             ),
         };

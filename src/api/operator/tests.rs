@@ -234,7 +234,7 @@ fn a_command_about_a_proxy_tells_its_port() {
     ] {
         let mut proxy = Scripted::new(|_: &[String]| Some("OK"));
         let change = ChangeProxy {
-            proxy: ProxyAddress::Ip(BACKEND.released_form()),
+            proxy: ProxyAddress::Ip(BACKEND.wire_form()),
             port,
             is_new,
         };

@@ -121,7 +121,7 @@ pub fn proxies(report: &Report, view: &RingView) -> Vec<Peer> {
         let has_left = view
             .absent
             .iter()
-            .any(|it| Some((it.released_form().ip(), it.released_form().port())) == id);
+            .any(|it| Some((it.wire_form().ip(), it.wire_form().port())) == id);
         Peer { has_left, ..peer }
     };
     report.iter().map(peer).collect()
@@ -263,7 +263,7 @@ pub fn drains(drains: &[Draining]) -> Vec<DrainRow> {
         weight: drain.weight,
         begun: drain.begun.0,
         // One without others has no port.
-        proxy: Some(drain.proxy).filter(|it| it.released_form().port() != 0),
+        proxy: Some(drain.proxy).filter(|it| it.wire_form().port() != 0),
         until: drain.until.map(|until| until.0),
     };
     drains.iter().map(row).collect()

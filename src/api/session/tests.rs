@@ -73,7 +73,7 @@ fn update(host: &str, tag: Option<&str>, weight: Option<u32>) -> TierCommand {
 }
 
 fn proxy(host: &str, port: u16) -> MemberId {
-    MemberId::new(ip(host).released_form(), port)
+    MemberId::new(ip(host).wire_form(), port)
 }
 
 #[test]
@@ -163,7 +163,7 @@ fn every_order_is_the_one_that_was_meant() {
         ),
         (
             "DIRECTOR-REMOVE\t10.0.0.1",
-            order(TierCommand::RemoveProxyAt(ip(a).released_form())),
+            order(TierCommand::RemoveProxyAt(ip(a).wire_form())),
         ),
         (
             "USER-KICK\tal",

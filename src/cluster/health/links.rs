@@ -367,7 +367,7 @@ impl Worker {
             self.setup.member_names.connection_failed(id, host);
         }
         if !std::mem::replace(&mut out.complained, true) {
-            let name = MemberId::new(id.released_form().ip(), self.setup.port.unwrap_or(0));
+            let name = MemberId::new(id.wire_form().ip(), self.setup.port.unwrap_or(0));
             self.warn(|| format!("health: proxy {name} does not get our votes: {why}"));
         }
     }

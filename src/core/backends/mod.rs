@@ -383,7 +383,7 @@ impl Backends {
         let mut crc = crc32fast::Hasher::new();
         for backend in &self.list {
             crc.update(&(backend.weight ^ u32::from(backend.down)).to_le_bytes());
-            match backend.id.released_form() {
+            match backend.id.wire_form() {
                 IpAddr::V4(ip) => crc.update(&ip.octets()),
                 IpAddr::V6(ip) => crc.update(&fold(&ip.octets()).to_le_bytes()),
             }

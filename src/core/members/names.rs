@@ -15,7 +15,7 @@ impl Members {
 
     /// The DNS name behind an id, whether or not the proxy is in the list.
     pub fn name(&self, id: MemberId) -> Option<&DnsName> {
-        self.names.get(&id.released_form().ip())
+        self.names.get(&id.wire_form().ip())
     }
 
     /// Remembers a name, and adds no proxy. Returns whether it is new. A ring of addresses has no use for any.
@@ -25,14 +25,10 @@ impl Members {
             return false;
         }
         if self.names.len() >= MAX_NAMES {
-            let listed = || {
-                self.list
-                    .iter()
-                    .map(|member| member.id.released_form().ip())
-            };
+            let listed = || self.list.iter().map(|member| member.id.wire_form().ip());
             self.names.retain(|id, _| listed().any(|used| used == *id));
         }
-        self.names.insert(id.released_form().ip(), name.clone());
+        self.names.insert(id.wire_form().ip(), name.clone());
         true
     }
 

@@ -81,7 +81,7 @@ pub(crate) fn of_standbys(
     let mut named = Vec::from_iter(standbys.values().map(|standby| standby.backend));
     named.sort_by_key(|standby| idle.contains(standby));
     let named = Vec::from_iter(named.iter().map(BackendId::to_string));
-    let mut idle = Vec::from_iter(idle.iter().map(|id| id.released_text().to_string()));
+    let mut idle = Vec::from_iter(idle.iter().map(|id| id.wire_text().to_string()));
     idle.sort();
     PlacementRule {
         effect: crc32fast::hash(idle.join(" ").as_bytes()),

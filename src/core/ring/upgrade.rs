@@ -95,7 +95,7 @@ impl Transfer for RecordsToTransfer<'_> {
 }
 
 fn address(proxy: MemberId) -> SocketAddr {
-    proxy.released_form()
+    proxy.wire_form()
 }
 
 fn proxy_at(address: SocketAddr) -> MemberId {

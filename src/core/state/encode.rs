@@ -93,7 +93,7 @@ impl Encoder {
         for gone in gone.chunks(SECTION_ROWS) {
             section(GONE, out, |out| {
                 for (backend, when) in gone {
-                    address(backend.released_form(), out);
+                    address(backend.wire_form(), out);
                     out.extend(when.0.to_le_bytes());
                 }
             });
@@ -106,7 +106,7 @@ impl Encoder {
             section(FLUSHING, out, |out| {
                 flushing
                     .iter()
-                    .for_each(|backend| address(backend.released_form(), out))
+                    .for_each(|backend| address(backend.wire_form(), out))
             });
         }
     }
@@ -193,7 +193,7 @@ fn write_listed(listed: &[Listed], out: &mut Vec<u8>) {
             {
                 record.clear();
                 record.extend(it.weight.to_le_bytes());
-                address(it.backend.released_form(), &mut record);
+                address(it.backend.wire_form(), &mut record);
                 text(&it.tag, &mut record);
                 text(
                     it.name.as_deref().unwrap_or_default().as_bytes(),
@@ -214,7 +214,7 @@ fn write_backend(backend: &SavedBackend, out: &mut Vec<u8>) {
     out.extend(backend.weight.to_le_bytes());
     out.push(down | marked | STAMPED);
     out.extend(backend.last_updown_change.0.to_le_bytes());
-    address(backend.id.released_form(), out);
+    address(backend.id.wire_form(), out);
     text(&backend.tag, out);
     text(backend.name.as_deref().unwrap_or_default().as_bytes(), out);
     if let Some(line) = &backend.mark {
@@ -231,9 +231,9 @@ fn write_drain(drain: &Drain, out: &mut Vec<u8>) {
     out.extend(drain.weight.unwrap_or(NO_DRAIN_WEIGHT).to_le_bytes());
     out.extend(drain.begun.to_le_bytes());
     out.extend(drain.moved.to_le_bytes());
-    address(drain.backend.released_form(), out);
-    address(drain.proxy.released_form().ip(), out);
-    out.extend(drain.proxy.released_form().port().to_le_bytes());
+    address(drain.backend.wire_form(), out);
+    address(drain.proxy.wire_form().ip(), out);
+    out.extend(drain.proxy.wire_form().port().to_le_bytes());
     out.extend(drain.until.to_le_bytes());
     out.extend(drain.is_paced.then_some(1));
 }
@@ -262,6 +262,6 @@ fn write_mark(line: &MarkLine, out: &mut Vec<u8>) {
     out.extend(line.mark.weight.unwrap_or(NO_WEIGHT).to_le_bytes());
     out.extend(line.mark.at.to_le_bytes());
     out.extend(line.version.to_le_bytes());
-    address(line.by.released_form().ip(), out);
-    out.extend(line.by.released_form().port().to_le_bytes());
+    address(line.by.wire_form().ip(), out);
+    out.extend(line.by.wire_form().port().to_le_bytes());
 }

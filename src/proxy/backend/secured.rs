@@ -229,7 +229,7 @@ fn read(file: &StoredFile) -> io::Result<TlsPorts> {
 }
 
 fn write(file: &StoredFile, seen: &TlsPorts) -> io::Result<()> {
-    let line = |service: &BackendService, suffix| format!("{}{suffix}\n", service.released_form());
+    let line = |service: &BackendService, suffix| format!("{}{suffix}\n", service.wire_form());
     let all = seen.all.iter().map(|service| line(service, ""));
     let submission = seen
         .submission

@@ -38,6 +38,6 @@ impl Client {
 fn columns(live: &LiveSession) -> [String; 5] {
     let (row, port) = (live.row(), live.about.port);
     let client = row.client.to_string();
-    let backend = row.backend.released_text();
+    let backend = row.backend.wire_text();
     [row.user, row.protocol, client, backend, port.to_string()]
 }

@@ -50,9 +50,9 @@ pub(crate) fn resolve(
     let Some(me) = own_entry(document, &names, port, network, problems) else {
         return;
     };
-    listen_everywhere(document, me.released_form().port(), network);
-    config.director_servers = names.keys().map(|id| id.released_form()).collect();
-    config.own_member = Some(me.released_form());
+    listen_everywhere(document, me.wire_form().port(), network);
+    config.director_servers = names.keys().map(|id| id.wire_form()).collect();
+    config.own_member = Some(me.wire_form());
     names.values().for_each(|name| network.admit_name(name));
     config.proxy_names = names;
 }
@@ -69,7 +69,7 @@ pub(crate) fn show(config: &Config) -> String {
 
 fn written(id: MemberId, name: &DnsName) -> String {
     let name = name.clone();
-    let port = Some(id.released_form().port());
+    let port = Some(id.wire_form().port());
     NamedMember { name, port }.to_string()
 }
 
@@ -165,7 +165,7 @@ fn own_entry(
 
 /// The entries with this very name, or else those that differ from it only by a domain.
 fn entries_like(wanted: &NamedMember, names: &Names, listener_port: Option<u16>) -> Vec<MemberId> {
-    let port_of = |id: &MemberId| Some(id.released_form().port());
+    let port_of = |id: &MemberId| Some(id.wire_form().port());
     let extends = |long: &DnsName, short: &DnsName| {
         let rest = long.as_str().strip_prefix(short.as_str());
         rest.is_some_and(|rest| rest.starts_with('.'))

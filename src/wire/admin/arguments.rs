@@ -93,7 +93,7 @@ impl Weight {
     pub fn backend_text(&self) -> String {
         match &self.name {
             Some(name) => format!("{PREFIX}{}", name.written()),
-            None => self.backend.released_text(),
+            None => self.backend.wire_text(),
         }
     }
 }
@@ -351,11 +351,11 @@ macro_rules! arguments {
 
 arguments! {
     u16, u32, NonZeroU32, Network => |it, _, line| line.push(it.to_string().as_bytes());
-    BackendId => |id, _, line| line.push(id.released_text().as_bytes());
+    BackendId => |id, _, line| line.push(id.wire_text().as_bytes());
     IpAddr => |ip, _, line| line.push(ip_text(*ip).as_bytes());
     Rate => |rate, _, line| line.push(format!("{}{}", Rate::PREFIX, rate.0).as_bytes());
     RangeEnd => |end, _, line| if let Some(last) = end.0 {
-        line.push(format!("{}{}", RangeEnd::PREFIX, last.released_text()).as_bytes());
+        line.push(format!("{}{}", RangeEnd::PREFIX, last.wire_text()).as_bytes());
     };
     TextArg => |text, _, line| line.push(text);
     bool => |is_set, name, line| is_set.then(|| TextArg::from(name)).write(name, line);
@@ -378,7 +378,7 @@ arguments! {
         Whose::Name(text) => [&b"name"[..], text].into_iter().for_each(|it| line.push(it)),
         Whose::Backend(backend) => {
             line.push(b"backend");
-            line.push(backend.map(BackendId::released_text).unwrap_or_default().as_bytes());
+            line.push(backend.map(BackendId::wire_text).unwrap_or_default().as_bytes());
         }
     };
 }

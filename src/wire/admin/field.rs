@@ -40,8 +40,8 @@ macro_rules! plain_fields {
 plain_fields! {
     u32, u64: ToString::to_string, number;
     IpAddr: |ip: &IpAddr| ip_text(*ip), address;
-    BackendId: |id: &BackendId| id.released_text(), |field| address(field).map(BackendId::new);
-    MemberId: |id: &MemberId| id.released_form().to_string(),
+    BackendId: |id: &BackendId| id.wire_text(), |field| address(field).map(BackendId::new);
+    MemberId: |id: &MemberId| id.wire_form().to_string(),
         |field| text(field).parse::<SocketAddr>().ok().map(MemberId::from);
     Network, DnsName: ToString::to_string, |field| text(field).parse().ok();
     String: String::as_bytes, |field| Some(text(field));
@@ -151,7 +151,7 @@ pub(super) fn address(field: &[u8]) -> Option<IpAddr> {
 
 /// An address or a backend's id, which may be optional.
 pub trait JsonAddress {
-    /// The address, or the released form of the id.
+    /// The address, or the wire form of the id.
     fn address(&self) -> Option<IpAddr>;
 }
 

@@ -203,8 +203,8 @@ impl DirectorRow {
     /// The row as a client of plain DIRECTOR-LIST reads it.
     pub fn peer(&self) -> Peer {
         let known = |proxy: MemberId, kind: &str, last_failed, peer| Peer {
-            address: Some(proxy.released_form().ip()),
-            port: Some(proxy.released_form().port()),
+            address: Some(proxy.wire_form().ip()),
+            port: Some(proxy.wire_form().port()),
             kind: kind.to_owned(),
             last_failed: Some(last_failed),
             ..peer

@@ -82,7 +82,7 @@ impl LookupRow {
     /// Appends the row, with facts in fields of their own, each `name=value`.
     pub fn write(&self, facts: &[Fact], out: &mut Vec<u8>) {
         let text =
-            |backend: Option<BackendId>| backend.map(BackendId::released_text).unwrap_or_default();
+            |backend: Option<BackendId>| backend.map(BackendId::wire_text).unwrap_or_default();
         let (current, expires) = self.current.unzip();
         let (current, hashed, initial) = (text(current), text(self.hashed), text(self.initial));
         let expires = expires.unwrap_or(0);

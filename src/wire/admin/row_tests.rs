@@ -47,8 +47,8 @@ fn seen() -> Peer {
 #[test]
 fn proxies_of_all_four_kinds_come_back() {
     let known = |kind: &str, last_failed| Peer {
-        address: Some(proxy().released_form().ip()),
-        port: Some(proxy().released_form().port()),
+        address: Some(proxy().wire_form().ip()),
+        port: Some(proxy().wire_form().port()),
         kind: kind.to_owned(),
         last_failed: Some(last_failed),
         ..Peer::default()
@@ -83,8 +83,8 @@ fn proxies_of_all_four_kinds_come_back() {
         (
             connection,
             Peer {
-                address: Some(proxy().released_form().ip()),
-                port: Some(proxy().released_form().port()),
+                address: Some(proxy().wire_form().ip()),
+                port: Some(proxy().wire_form().port()),
                 kind: "left".to_owned(),
                 last_failed: Some(9),
                 ..seen()
@@ -150,7 +150,7 @@ proptest! {
     ) {
         let role = (weight % 2 == 0).then(|| super::PairRole::of(down, users % 2 == 0));
         let name = (weight % 3 == 0).then(|| "imap-0.example.org".parse().unwrap());
-        let locator = (users % 3 == 0).then(|| id.released_form());
+        let locator = (users % 3 == 0).then(|| id.wire_form());
         let row = Host { id, weight, users, tag, down, last_updown_change, role, name, locator };
         let read = Host::read(&written(|out| row.write(out)));
         prop_assert_eq!(read, Ok(row));

@@ -81,7 +81,7 @@ fn every_command() {
         deferred: false,
     };
     let add = |port| Command::DirectorAdd {
-        ip: v4.released_form(),
+        ip: v4.wire_form(),
         port,
     };
     let cases = [
@@ -101,7 +101,7 @@ fn every_command() {
         (
             "DIRECTOR-REMOVE\t[::2]\t65535",
             Command::DirectorRemove {
-                ip: ip("::2").released_form(),
+                ip: ip("::2").wire_form(),
                 port: Some(65535),
             },
         ),
@@ -322,7 +322,7 @@ fn the_recorded_list_of_backends() {
 }
 
 fn proxy(host: &str, port: u16) -> MemberId {
-    MemberId::new(ip(host).released_form(), port)
+    MemberId::new(ip(host).wire_form(), port)
 }
 
 fn traffic(status: ConnStatus, numbers: [u64; 7]) -> Traffic {

@@ -67,7 +67,7 @@ impl AdminClient {
             AdminClient::Socket(from) | AdminClient::Http(from) => from.operator(),
             AdminClient::Token(name, _) => format!("token {name}"),
         };
-        match proxy.released_form() {
+        match proxy.wire_form() {
             // A proxy without a ring has port 0.
             address if address.port() == 0 => operator,
             address => format!("{operator} at {}", host_text(address.ip())),

@@ -57,7 +57,7 @@ impl FenceLock {
         push(self.version, out);
         proxy(self.by, out);
         match self.backend {
-            Some(backend) => address(backend.released_form(), out),
+            Some(backend) => address(backend.wire_form(), out),
             None => text("", out),
         }
         push(self.limit_seconds.into(), out);
@@ -82,7 +82,7 @@ impl FenceLock {
 impl FenceResult {
     pub(super) fn write(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(b"FENCE-RESULT");
-        address(self.backend.released_form(), out);
+        address(self.backend.wire_form(), out);
         push(self.mark_version, out);
         push(self.attempt.into(), out);
         proxy(self.by, out);

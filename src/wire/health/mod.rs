@@ -212,39 +212,39 @@ impl Line {
                 why,
             } => {
                 out.extend_from_slice(b"VOTE");
-                address(backend.released_form(), out);
+                address(backend.wire_form(), out);
                 text(verdict.word(), out);
                 push(*since, out);
                 text(cut(why), out);
             }
             Line::Alive(backend, is_alive) => {
                 out.extend_from_slice(b"ALIVE");
-                address(backend.released_form(), out);
+                address(backend.wire_form(), out);
                 push(u64::from(*is_alive), out);
             }
             Line::Sessions(backend, protocols) => {
                 out.extend_from_slice(b"SESSIONS");
-                address(backend.released_form(), out);
+                address(backend.wire_form(), out);
                 let names = Vec::from_iter(protocols.iter().map(String::as_str));
                 text(cut(&names.join(" ")), out);
             }
             Line::Probing(backend, is_probing) => {
                 out.extend_from_slice(b"PROBING");
-                address(backend.released_form(), out);
+                address(backend.wire_form(), out);
                 push(u64::from(*is_probing), out);
             }
             Line::FenceDelay(backend, delay) => {
                 out.extend_from_slice(b"FENCE-DELAY");
-                address(backend.released_form(), out);
+                address(backend.wire_form(), out);
                 FenceDelay::write(*delay, out);
             }
             Line::Gone(backend) => {
                 out.extend_from_slice(b"GONE");
-                address(backend.released_form(), out);
+                address(backend.wire_form(), out);
             }
             Line::Mark(line) => {
                 out.extend_from_slice(b"MARK");
-                address(line.backend.released_form(), out);
+                address(line.backend.wire_form(), out);
                 push(line.version, out);
                 proxy(line.by, out);
                 let (word, step) = line.mark.kind.words();
@@ -560,8 +560,8 @@ fn address(ip: IpAddr, out: &mut Vec<u8>) {
 }
 
 fn proxy(id: MemberId, out: &mut Vec<u8>) {
-    address(id.released_form().ip(), out);
-    push(id.released_form().port().into(), out);
+    address(id.wire_form().ip(), out);
+    push(id.wire_form().port().into(), out);
 }
 
 /// What fits of a text.

@@ -60,7 +60,7 @@ impl EvacuationLine {
         push_proxy(self.origin, out);
         push_field(self.turns, out);
         push_field(self.hops, out);
-        push_text(self.backend.released_text().as_bytes(), out);
+        push_text(self.backend.wire_text().as_bytes(), out);
         if let Some(request) = self.request {
             push_proxy(request.mover, out);
             push_field(request.user.get(), out);

@@ -69,7 +69,7 @@ impl LocatePoll {
         for number in [self.number, self.turns, self.hops] {
             push_field(number, out);
         }
-        push_text(self.backend.released_text().as_bytes(), out);
+        push_text(self.backend.wire_text().as_bytes(), out);
         let votes = self.votes;
         for count in [
             votes.voters,

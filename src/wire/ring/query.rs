@@ -108,6 +108,6 @@ pub(super) fn push_text(text: &[u8], out: &mut Vec<u8>) {
 
 pub(super) fn push_proxy(proxy: MemberId, out: &mut Vec<u8>) {
     out.push(b'\t');
-    out.extend_from_slice(ip_text(proxy.released_form().ip()).as_bytes());
-    push_field(proxy.released_form().port(), out);
+    out.extend_from_slice(ip_text(proxy.wire_form().ip()).as_bytes());
+    push_field(proxy.wire_form().port(), out);
 }

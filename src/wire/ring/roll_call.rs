@@ -22,11 +22,11 @@ pub struct Fingerprint(pub u32);
 impl MemberId {
     /// The bytes whose CRC-32 is the [`Fingerprint`]: the address, then the port, both in network order.
     pub fn octets(self) -> Vec<u8> {
-        let mut octets = match self.released_form().ip() {
+        let mut octets = match self.wire_form().ip() {
             IpAddr::V4(ip) => ip.octets().to_vec(),
             IpAddr::V6(ip) => ip.octets().to_vec(),
         };
-        octets.extend(self.released_form().port().to_be_bytes());
+        octets.extend(self.wire_form().port().to_be_bytes());
         octets
     }
 }
@@ -253,8 +253,8 @@ impl RollCall {
 
     pub(super) fn push(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(b"ROLL\t");
-        out.extend_from_slice(ip_text(self.caller.released_form().ip()).as_bytes());
-        push_field(b"\t", self.caller.released_form().port().into(), out);
+        out.extend_from_slice(ip_text(self.caller.wire_form().ip()).as_bytes());
+        push_field(b"\t", self.caller.wire_form().port().into(), out);
         push_field(b"\t", self.number.into(), out);
         push_field(b"\t", self.hosts_hash.into(), out);
         push_field(b"\t", self.flags.bits(), out);

@@ -48,7 +48,7 @@ pub enum Stance {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RulesLine {
     /// The proxy that the line is about.
-    #[serde(serialize_with = "released_form")]
+    #[serde(serialize_with = "wire_form")]
     pub proxy: MemberId,
     /// Higher than that of the proxy's earlier lines. With [`Stance::Ended`]: the milliseconds that it still lasts.
     pub number: u64,
@@ -151,8 +151,8 @@ impl RulesLine {
     }
 }
 
-fn released_form<S: Serializer>(proxy: &MemberId, serializer: S) -> Result<S::Ok, S::Error> {
-    proxy.released_form().serialize(serializer)
+fn wire_form<S: Serializer>(proxy: &MemberId, serializer: S) -> Result<S::Ok, S::Error> {
+    proxy.wire_form().serialize(serializer)
 }
 
 fn printable(fields: &mut Fields<'_>, field: &'static str) -> Result<String, RingError> {

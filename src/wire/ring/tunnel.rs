@@ -110,8 +110,8 @@ impl<'a> Segment<'a> {
         out.extend_from_slice(b"VIA");
         for end in [self.dialler, self.acceptor] {
             out.push(b'\t');
-            out.extend_from_slice(ip_text(end.released_form().ip()).as_bytes());
-            field(b"\t", end.released_form().port().into(), out);
+            out.extend_from_slice(ip_text(end.wire_form().ip()).as_bytes());
+            field(b"\t", end.wire_form().port().into(), out);
         }
         for number in [self.number, self.is_reply.into(), self.hops] {
             field(b"\t", number.into(), out);

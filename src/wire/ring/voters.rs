@@ -117,7 +117,7 @@ mod stored_member {
     use super::MemberId;
 
     pub fn serialize<S: Serializer>(member: &MemberId, to: S) -> Result<S::Ok, S::Error> {
-        member.released_form().serialize(to)
+        member.wire_form().serialize(to)
     }
 
     pub fn deserialize<'a, D: Deserializer<'a>>(from: D) -> Result<MemberId, D::Error> {
@@ -152,7 +152,7 @@ impl Seat {
     }
 
     fn push(self, out: &mut Vec<u8>) {
-        let address = self.member.released_form();
+        let address = self.member.wire_form();
         let id = match address.ip() {
             IpAddr::V6(id) => id.to_bits() as u64,
             IpAddr::V4(_) => 0,
@@ -170,8 +170,7 @@ impl Seat {
 impl Voters {
     /// Whether a ring can have these voters. Stored ones are checked by it too.
     pub fn is_valid(&self) -> bool {
-        let is_named =
-            |seat: &Seat| seat.member.is_named() && seat.member.released_form().port() > 0;
+        let is_named = |seat: &Seat| seat.member.is_named() && seat.member.wire_form().port() > 0;
         self.version > 0
             && (1..=MAX_VOTERS).contains(&self.seats.len())
             && self.seats.iter().all(is_named)

@@ -147,14 +147,14 @@ impl Command<'_> {
             Command::Unplaced { hash, backend } => {
                 word(b"UNPLACED", out);
                 push_field(hash.get(), out);
-                address(backend.released_form(), out);
+                address(backend.wire_form(), out);
             }
             Command::Ping(load) => push_load(b"PING", *load, out),
             Command::Pong(load) => push_load(b"PONG", *load, out),
             Command::Settings(settings) => push_settings(settings, out),
             Command::BackendGone { backend, when } => {
                 word(b"HOST-GONE", out);
-                address(backend.released_form(), out);
+                address(backend.wire_form(), out);
                 push_field(*when, out);
             }
             Command::Connect(id) => named(b"CONNECT", *id, out),
@@ -267,14 +267,14 @@ impl Broadcast<'_> {
         let user_at = |name: &[u8], hash: &super::Hash, host: &BackendId, out: &mut Vec<u8>| {
             begin(name, out);
             push_field(hash.get(), out);
-            address(host.released_form(), out);
+            address(host.wire_form(), out);
         };
         match self {
             Broadcast::UserWeak { hash, backend } => user_at(b"USER-WEAK", hash, backend, out),
             // A proxy that knows nothing of tags must not give its users to this backend.
             Broadcast::Host(host) if ring_minor < MINOR_TAGS && !host.tag.is_empty() => {
                 begin(b"HOST-REMOVE", out);
-                address(host.id.released_form(), out);
+                address(host.id.wire_form(), out);
             }
             Broadcast::Host(host) => {
                 begin(b"HOST", out);
@@ -282,11 +282,11 @@ impl Broadcast<'_> {
             }
             Broadcast::HostRemove(backend) => {
                 begin(b"HOST-REMOVE", out);
-                address(backend.released_form(), out);
+                address(backend.wire_form(), out);
             }
             Broadcast::HostFlush(backend) => {
                 begin(b"HOST-FLUSH", out);
-                address(backend.released_form(), out);
+                address(backend.wire_form(), out);
             }
             Broadcast::UserMove { hash, backend, .. } => user_at(b"USER-MOVE", hash, backend, out),
             Broadcast::UserKick(name) => {
@@ -316,7 +316,7 @@ impl Broadcast<'_> {
 /// All fields, or only address and weight. The tag of minor version 6 is always empty here, but its
 /// field is written: without it the state would be read as the tag.
 fn push_host(host: &Host<'_>, whole: bool, out: &mut Vec<u8>) {
-    address(host.id.released_form(), out);
+    address(host.id.wire_form(), out);
     push_field(host.weight, out);
     if !whole {
         return;
@@ -341,7 +341,7 @@ fn push_version(minor: u32, homing: u32, out: &mut Vec<u8>) {
 fn push_moved(moved: &Moved, out: &mut Vec<u8>) {
     word(b"MOVED", out);
     push_field(moved.hash.get(), out);
-    address(moved.backend.released_form(), out);
+    address(moved.backend.wire_form(), out);
     push_field(moved.stamp, out);
     push_field(moved.is_held, out);
 }
@@ -349,7 +349,7 @@ fn push_moved(moved: &Moved, out: &mut Vec<u8>) {
 fn push_drain(drain: &Drain, out: &mut Vec<u8>) {
     named(b"DRAIN", drain.proxy, out);
     push_field(drain.number, out);
-    address(drain.backend.released_form(), out);
+    address(drain.backend.wire_form(), out);
     push_field(drain.state, out);
     push_field(drain.rate, out);
     // 0: it had none.
@@ -374,7 +374,7 @@ fn push_user(
     let time = time.filter(|_| versions.peer >= MINOR_USER_TIME);
     word(b"USER", out);
     push_field(hash.get(), out);
-    address(backend.released_form(), out);
+    address(backend.wire_form(), out);
     if let Some(time) = time {
         push_field(time.min(u32::MAX.into()), out);
     }
@@ -410,8 +410,8 @@ fn push_question(name: &[u8], hash: super::Hash, tag: &[u8], out: &mut Vec<u8>) 
 fn push_not_asked(proxy: MemberId, count: u32, by: MemberId, out: &mut Vec<u8>) {
     named(b"NOT-ASKED", proxy, out);
     push_field(count, out);
-    address(by.released_form().ip(), out);
-    push_field(by.released_form().port(), out);
+    address(by.wire_form().ip(), out);
+    push_field(by.wire_form().port(), out);
 }
 
 fn push_settings(settings: &Settings, out: &mut Vec<u8>) {
@@ -452,7 +452,7 @@ fn push_hand_host(host: &Host<'_>, peer_minor: u32, out: &mut Vec<u8>) {
 
 fn push_users(name: &[u8], users: &HandUsers<'_>, out: &mut Vec<u8>) {
     word(name, out);
-    address(users.backend.released_form(), out);
+    address(users.backend.wire_form(), out);
     push_field(users.since, out);
     raw(users.packed(), out);
 }
@@ -467,7 +467,7 @@ fn push_hand_user(user: &HandUser, peer_minor: u32, out: &mut Vec<u8>) {
         out,
     );
     push_field(user.hash.get(), out);
-    address(user.backend.released_form(), out);
+    address(user.backend.wire_form(), out);
     push_field(user.time, out);
     if user.weak {
         raw(b"w", out);
@@ -506,8 +506,8 @@ fn word(name: &[u8], out: &mut Vec<u8>) {
 
 fn named(name: &[u8], id: MemberId, out: &mut Vec<u8>) {
     word(name, out);
-    address(id.released_form().ip(), out);
-    push_field(id.released_form().port(), out);
+    address(id.wire_form().ip(), out);
+    push_field(id.wire_form().port(), out);
 }
 
 fn flagged(name: &[u8], flag: bool, out: &mut Vec<u8>) {

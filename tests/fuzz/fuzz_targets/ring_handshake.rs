@@ -241,7 +241,7 @@ impl World<'_> {
                 tag: self.script.bool().then(|| self.script.bytes().to_vec()),
                 weight: self.script.bool().then(|| self.script.below(200) as u32),
             },
-            13 => TierCommand::RemoveProxyAt(self.proxy().released_form().ip()),
+            13 => TierCommand::RemoveProxyAt(self.proxy().wire_form().ip()),
             14 => return self.machine.request(&Request::ForgetAll, now),
             15 => {
                 let kick = Request::KickNoWait(TierCommand::KickUser(self.name()));

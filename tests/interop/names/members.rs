@@ -313,7 +313,7 @@ fn a_proxy_with_another_secret_or_an_unlisted_name_stays_out() {
 
 /// The lines by which a proxy of this version greets.
 fn greeting(number: u8) -> String {
-    let id = id(number).released_form();
+    let id = id(number).wire_form();
     format!(
         "VERSION\tdirector\t1\t9\thoming=20\ttls\nME\t{}\t{}\n",
         id.ip(),

@@ -241,7 +241,7 @@ pub(super) fn line(it: &FailureRow) -> String {
         it.protocol,
         part("from", it.client),
         part("at", it.proxy),
-        part("to", it.backend.map(BackendId::released_form)),
+        part("to", it.backend.map(BackendId::wire_form)),
         it.text,
     );
     format!(

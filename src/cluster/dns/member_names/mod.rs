@@ -162,7 +162,7 @@ impl MemberWatcher {
         if let Some(address) = self.records.get(&member).and_then(Record::address)
             && view.host_of(member) != Some(address)
         {
-            let locator = SocketAddr::new(address, member.released_form().port());
+            let locator = SocketAddr::new(address, member.wire_form().port());
             self.ring
                 .send(Message::Input(Input::Located(member, locator)));
         }
@@ -185,7 +185,7 @@ impl MemberWatcher {
         let settings = self.config.current();
         let saved = self.records.iter().map(|(member, record)| SavedMember {
             name: record.name().clone(),
-            port: member.released_form().port(),
+            port: member.wire_form().port(),
             address: record.address(),
             is_added: !settings.proxy_names.contains_key(member),
         });

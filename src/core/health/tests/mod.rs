@@ -417,7 +417,7 @@ impl World {
     fn down(&self, at: usize) -> Vec<u8> {
         let list = self.nodes[at].list.iter();
         let down = list.filter(|(_, it)| it.down);
-        down.map(|(ip, _)| match ip.released_form() {
+        down.map(|(ip, _)| match ip.wire_form() {
             IpAddr::V4(ip) => ip.octets()[3],
             IpAddr::V6(_) => 0,
         })

@@ -267,7 +267,7 @@ impl Ring {
             TierCommand::RemoveProxy(member) => self.remove_proxy(*member, table),
             TierCommand::RemoveProxyAt(ip) => {
                 let mut members = tier.mesh.members().iter().map(|member| member.id);
-                let first = members.find(|member| member.released_form().ip() == *ip);
+                let first = members.find(|member| member.wire_form().ip() == *ip);
                 self.remove_proxy(first.ok_or(CommandError::UnknownProxy)?, table)
             }
         }

@@ -52,7 +52,7 @@ impl Ring {
             TierCommand::RemoveProxy(member) => Some(VoterChange::Remove(member)),
             TierCommand::RemoveProxyAt(ip) => mesh
                 .listed()
-                .find(|member| member.released_form().ip() == ip)
+                .find(|member| member.wire_form().ip() == ip)
                 .map(VoterChange::Remove),
             _ => None,
         }

@@ -214,7 +214,7 @@ pub enum CommandError {
     #[error(
         "proxy {}:{} cannot say which sessions are quiet, since it is Dovecot's director: replace it by Homing, or \
          repeat the command with --now or without a time",
-        host_text(.0.released_form().ip()), .0.released_form().port()
+        host_text(.0.wire_form().ip()), .0.wire_form().port()
     )]
     NotGraceful(MemberId),
     /// The question about quiet sessions has not come round the ring in time.
@@ -329,7 +329,7 @@ impl fmt::Display for Staying {
             ": `{}` has run for {} s at ",
             task.activity, task.seconds
         )?;
-        match task.proxy.released_form().port() {
+        match task.proxy.wire_form().port() {
             // A proxy without a ring has no address.
             0 => f.write_str("this proxy"),
             _ => write!(f, "proxy {}", task.proxy),

@@ -29,7 +29,7 @@ pub(super) fn is_dialable(address: IpAddr) -> bool {
 }
 
 pub(super) fn key_of(backend: BackendId) -> Vec<u8> {
-    backend.released_text().into_bytes()
+    backend.wire_text().into_bytes()
 }
 
 impl LocatorRecord {

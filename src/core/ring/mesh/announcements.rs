@@ -47,7 +47,7 @@ impl News {
 }
 
 fn last_byte(backend: BackendId) -> u8 {
-    match backend.released_form() {
+    match backend.wire_form() {
         IpAddr::V4(ip) => ip.octets()[3],
         IpAddr::V6(ip) => ip.octets()[15],
     }

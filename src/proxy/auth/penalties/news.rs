@@ -191,8 +191,8 @@ impl BruteForceWatch {
             );
         }
         let origin = penalties.hash(&[
-            &super::octets(origin.released_form().ip()),
-            &origin.released_form().port().to_le_bytes(),
+            &super::octets(origin.wire_form().ip()),
+            &origin.wire_form().port().to_le_bytes(),
         ]);
         penalties.hear(origin as u32, news, since(now));
     }

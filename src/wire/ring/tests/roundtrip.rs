@@ -497,7 +497,7 @@ fn a_locate_line() -> BoxedStrategy<Command<'static>> {
                 for_proposed: numbers[5],
                 for_owner: numbers[6],
             },
-            proposed: proposed.map(BackendId::released_form),
+            proposed: proposed.map(BackendId::wire_form),
         })
     });
     line.boxed()
