@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use homing_kit::authority::Pem;
 use homing_kit::standalone::client::Client;
 
 use crate::e2e::dovecot::HOMING;
@@ -16,7 +17,7 @@ const NAME: &str = "imap.example.org";
 fn renew(file: &Path) -> Vec<u8> {
     let made = rcgen::generate_simple_self_signed([NAME.to_owned()]).unwrap();
     let new = file.with_extension("new");
-    fs::write(&new, made.cert.pem() + &made.signing_key.serialize_pem()).unwrap();
+    fs::write(&new, made.cert.pem() + &made.signing_key.pem()).unwrap();
     fs::rename(new, file).unwrap();
     made.cert.der().to_vec()
 }
