@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Backend, Backends, HostLine};
 use crate::Wall;
-use crate::future::as_evidence;
+use crate::future::{CLOCK_TOLERANCE, as_evidence};
 use crate::stamp::CoarseStamp;
 use homing_wire::identity::BackendId;
 use homing_wire::ring::Stamps;
@@ -138,7 +138,8 @@ impl Backends {
         let (stamps, known) = line.stamps.zip(self.find(line.id))?;
         let emptied = Wall(stamps.emptied);
         // The sender of an older command may have missed that the backend was up in between.
-        let is_current = is_sure || self.later(line) != NewerSide::Ours;
+        let is_current =
+            is_sure || stamps.ordered.saturating_add(CLOCK_TOLERANCE) > known.ordered.0;
         let closes = is_current && is_closed(line.down, line.changed, emptied);
         Some(Stamps {
             emptied: known.flush_time(emptied, closes, now).0,

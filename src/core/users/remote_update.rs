@@ -53,6 +53,9 @@ pub enum StaleSide {
     /// This proxy, which the others may have given up: all that it knows counts less than any line, also users whose
     /// sessions have refreshed them since.
     Outdated,
+    /// This proxy, whose clocks have stood still: what it remembers is older than its time says, and counts less than
+    /// any line. A user stays remembered while the others would forget it sooner.
+    Paused,
     /// The line's sender: the line counts less than what is known here.
     Theirs,
     /// Both: the later of two places counts.
@@ -380,9 +383,13 @@ fn known(
 ) -> UpdateResult {
     let mut hearing = UpdateResult::of(Outcome::Unchanged);
     let backend = choose(entry, heard, (stamp, now), snapshot, &mut hearing);
-    let is_now =
-        matches!(heard.past, StaleSide::Ours | StaleSide::Outdated) || stamp >= heard.started;
-    if is_now && heard.past != StaleSide::Both {
+    let is_now = match heard.past {
+        StaleSide::Ours | StaleSide::Outdated => true,
+        StaleSide::Paused => backend != entry.backend() || stamp >= entry.stamp(),
+        StaleSide::Neither | StaleSide::Theirs => stamp >= heard.started,
+        StaleSide::Both => false,
+    };
+    if is_now {
         entry.set_remembered(false);
     }
     if backend != entry.backend() {
@@ -443,7 +450,11 @@ fn choose(
         // move may have placed the user again.
         (false, false) if entry.is_killing() => ours,
         (false, false) if heard.past == StaleSide::Theirs && !is_remembered => ours,
-        (false, false) if is_remembered && heard.past == StaleSide::Ours => heard.backend,
+        (false, false)
+            if is_remembered && matches!(heard.past, StaleSide::Ours | StaleSide::Paused) =>
+        {
+            heard.backend
+        }
         (false, false) if is_forgotten && heard.past != StaleSide::Both => {
             hearing.outcome = Outcome::Changed;
             hearing.kick = Some(heard.backend);

@@ -6,7 +6,6 @@
 //! so would a clock that was ahead and is right again.
 
 use super::joining::is_in_a_ring;
-use super::recall::MEETING;
 use super::{BackendLines, contradict};
 use crate::Wall;
 use crate::backends::HostLine;
@@ -38,13 +37,13 @@ impl BackendLines {
         }
     }
 
-    /// A proxy that has found a pause keeps its users of before to itself, until it has learnt of the flushes that it has
-    /// missed. Then the ring is told of those that it does not know.
+    /// A proxy that has found a pause keeps its users of before to itself, until its new left has told it of the flushes
+    /// that it has missed. Then the ring learns of those that it would forget sooner, or has forgotten.
     pub fn finish_resuming<T: Table>(&self, tier: &mut TierState, table: &mut T) {
-        let resumed_at = tier.mesh.standing().resumed_at();
-        let has_met = resumed_at.is_some_and(|at| tier.now().mono.duration_since(at) >= MEETING);
-        if has_met && tier.is_synced() && tier.mesh.has_neighbour() {
-            tier.mesh.standing_mut().set_resumed_at(None);
+        let mesh = &tier.mesh;
+        let is_back = || mesh.left().is_some() && mesh.right().is_some() && tier.is_synced();
+        if mesh.standing().is_resuming() && is_back() {
+            tier.mesh.standing_mut().set_resuming(false);
             tier.announce_remembered(table);
         }
     }
@@ -87,13 +86,12 @@ fn begin_resuming<T: Table>(lost: LostTime, tier: &mut TierState, table: &mut T)
     // The times of users stay. The gain may also be the peer's, and then users with sessions would expire.
     tier.change_all_users(table, |shard| shard.remember_until(lost.last_stamp));
     let mesh = &mut tier.mesh;
-    if mesh.standing().resumed_at().is_none() {
+    if !mesh.standing().is_resuming() {
         // Lines that have waited in them would be passed on as news.
         let why = "Clocks stood still, connecting again";
         mesh.close_where(PeerConnection::is_established, why, Level::Debug);
     }
-    let now = mesh.now().mono;
-    mesh.standing_mut().set_resumed_at(Some(now));
+    mesh.standing_mut().set_resuming(true);
 }
 
 /// Notes whether a peer joins with a wrong clock. `is_wrong` gets the seconds by which that is ahead of ours.

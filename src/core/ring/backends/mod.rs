@@ -309,7 +309,9 @@ impl BackendLines {
         let now = tier.now();
         let knows_a_ring = knows_a_ring(tier);
         let is_exact = !knows_a_ring && agreed == SURE;
-        let stamps = tier.backends().stamps_of(line, is_exact, now.wall);
+        let is_resuming = tier.mesh.standing().is_resuming();
+        let is_sure = is_exact || is_resuming;
+        let stamps = tier.backends().stamps_of(line, is_sure, now.wall);
         let Some((stamps, known)) = stamps.zip(tier.backends().find(line.id)) else {
             // A proxy that knows no stamps has changed it a moment ago, or brings its settings.
             if has_changed && tier.is_handshaked() {
@@ -321,7 +323,7 @@ impl BackendLines {
             }
             return;
         };
-        let was_away = !knows_a_ring || tier.mesh.standing().resumed_at().is_some();
+        let was_away = !knows_a_ring || is_resuming;
         if was_away && stamps.emptied > known.emptied.0 {
             self.has_emptied = true;
         } else if knows_a_ring && missed_flush(known.emptied.0, stamps.emptied) {

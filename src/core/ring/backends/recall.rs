@@ -15,7 +15,7 @@ use crate::state::SavedBackend;
 use homing_wire::identity::BackendId;
 
 /// After this long two proxies that have met have told each other all users.
-pub(super) const MEETING: Duration = Duration::from_secs(10);
+const MEETING: Duration = Duration::from_secs(10);
 
 impl BackendLines {
     /// Whether users that were saved are taken in.

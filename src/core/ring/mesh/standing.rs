@@ -16,7 +16,7 @@ pub(crate) struct Standing {
     is_rejoining: bool,
     needs_majority: bool,
     begun_alone_until: Option<Mono>,
-    resumed_at: Option<Mono>,
+    is_resuming: bool,
     /// The snapshot may no longer show this standing, or the connections.
     has_changed: bool,
 }
@@ -35,7 +35,7 @@ impl Standing {
             is_rejoining: false,
             needs_majority: false,
             begun_alone_until: None,
-            resumed_at: None,
+            is_resuming: false,
             has_changed: false,
         }
     }
@@ -89,7 +89,7 @@ impl Standing {
         self.is_handshaked = false;
         self.is_rejoining = true;
         self.begun_alone_until = None;
-        self.resumed_at = None;
+        self.is_resuming = false;
         self.has_changed = true;
     }
 
@@ -97,13 +97,13 @@ impl Standing {
         self.is_rejoining = false;
     }
 
-    /// When this proxy found that its clocks had stood still. `None`: they have not, or it has caught up with the ring.
-    pub fn resumed_at(&self) -> Option<Mono> {
-        self.resumed_at
+    /// Whether this proxy has found that its clocks stood still, and has not caught up with the ring yet.
+    pub fn is_resuming(&self) -> bool {
+        self.is_resuming
     }
 
-    pub fn set_resumed_at(&mut self, at: Option<Mono>) {
-        self.resumed_at = at;
+    pub fn set_resuming(&mut self, is_resuming: bool) {
+        self.is_resuming = is_resuming;
     }
 
     /// With fencing this proxy never serves alone.

@@ -106,7 +106,7 @@ fn write_slice<T: Table>(id: ConnId, moves: &UserMoves, tier: &mut TierState, ta
         table.with(shard, |shard| {
             entries.extend(shard.living(tier.now().wall, &snapshot).copied())
         });
-        let was_away = !tier.is_handshaked() || tier.mesh.standing().resumed_at().is_some();
+        let was_away = !tier.is_handshaked() || tier.mesh.standing().is_resuming();
         if was_away && !is_joining {
             // The peer is in a complete ring, or has no memory to compare ours with.
             entries.retain(|entry| !entry.is_remembered());

@@ -51,7 +51,7 @@ impl LineSource {
             room: table.room(),
             is_handshake: false,
             is_behind: tier.mesh.correction(id).whole > 0,
-            has_resumed: tier.mesh.standing().resumed_at().is_some(),
+            has_resumed: tier.mesh.standing().is_resuming(),
             since: Wall(now.wall.0.saturating_sub(age + CLOCK_DIFFERENCE)),
             is_joining: peer.is_some_and(|peer| peer.is_joining() && !has_lease(peer)),
             is_our_ring_complete: tier.mesh.speaks_for_a_ring(id),
@@ -75,7 +75,7 @@ impl LineSource {
     pub fn past_of(&self, stamp: Option<Wall>) -> StaleSide {
         match self.past() {
             StaleSide::Both if stamp.is_some_and(|at| at >= self.since) => StaleSide::Ours,
-            StaleSide::Neither if self.has_resumed => StaleSide::Ours,
+            StaleSide::Neither if self.has_resumed => StaleSide::Paused,
             past => past,
         }
     }

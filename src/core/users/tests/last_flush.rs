@@ -54,7 +54,7 @@ fn handed(mut shard: Shard, past: StaleSide, snapshot: &Snapshot) -> Option<Back
 
 #[test]
 fn a_user_of_a_ring_is_refused_only_at_a_closed_backend() {
-    for past in [StaleSide::Neither, StaleSide::Ours, StaleSide::Outdated] {
+    for past in [StaleSide::Neither, StaleSide::Ours, StaleSide::Paused] {
         let places =
             [closed(), down_since_the_flush(), up()].map(|ring| handed(Shard::new(5), past, &ring));
         assert_eq!(places, [None, Some(FLUSHED), Some(FLUSHED)], "{past:?}");
