@@ -13,6 +13,8 @@ use serde::{Deserialize, Serialize};
 const ZLIB_HEADER: u8 = b'e';
 /// zlib's default.
 const LEVEL: u8 = 6;
+/// Longer answers get zlib's fastest level, so that megabytes of settings are in time.
+const LONG_ANSWER: usize = 256 * 1024;
 
 /// The form in which an asker wants its answers. Older releases ignore that, and send plain JSON.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,9 +32,11 @@ impl AnswerEncoding {
     /// The bytes that go over the ring.
     pub fn encode(self, json: String) -> Vec<u8> {
         match self {
-            AnswerEncoding::Zlib => STANDARD
-                .encode(compress_to_vec_zlib(json.as_bytes(), LEVEL))
-                .into_bytes(),
+            AnswerEncoding::Zlib => {
+                let level = if json.len() > LONG_ANSWER { 1 } else { LEVEL };
+                let stream = compress_to_vec_zlib(json.as_bytes(), level);
+                STANDARD.encode(stream).into_bytes()
+            }
             AnswerEncoding::Plain => json.into_bytes(),
         }
     }

@@ -19,10 +19,13 @@ pub struct InForce {
 /// All settings in the order of the reference, then listeners, health checks and tags.
 pub fn in_force(config: &Config) -> Vec<InForce> {
     let defaults = Config::default();
-    let mut rows = Vec::from_iter(TABLE.iter().map(|spec| InForce {
-        name: spec.preferred_name.to_owned(),
-        value: spec.show(config),
-        is_default: spec.show(config) == spec.show(&defaults),
+    let mut rows = Vec::from_iter(TABLE.iter().map(|spec| {
+        let value = spec.show(config);
+        InForce {
+            name: spec.preferred_name.to_owned(),
+            is_default: value == spec.show(&defaults),
+            value,
+        }
     }));
     let mut positions = BTreeMap::new();
     let mut add = |name: String, value: String| {

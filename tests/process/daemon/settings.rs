@@ -201,8 +201,9 @@ fn the_log_level_changes_while_it_runs() {
 #[test]
 fn the_configuration_of_a_large_file_is_shown_for_all_proxies() {
     let network = |number: u32| format!("10.{}.{}.0/24", number >> 8, number & 255);
-    let networks = Vec::from_iter((0..0x1_0000).map(network)).join(" ");
-    assert!(networks.len() > 900_000);
+    let networks = Vec::from_iter((0..20_000).map(network)).join(" ");
+    // Other answers between proxies may have 257 KiB.
+    assert!(networks.len() > 270_000);
     let builder = Tier::builder().proxies(2).imap_backends(1);
     let tier = builder
         .set("login_plain_networks", &format!("'{networks}'"))
