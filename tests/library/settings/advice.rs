@@ -91,9 +91,9 @@ fn names_may_have_any_letter_case() {
         check_advice(&listener, &format!("type = {kind}"));
     }
     check_advice(&format!("{BACKENDS}[[health_check]]\n"), "protocol = IMAP");
-    for line in ["mechanism = PLAIN", "tls = NO"] {
-        check_advice(&format!("{BACKENDS}{CHECK}"), line);
-    }
+    let login = "user = 'health'\npassword_file = '/password'\ntls = 'yes'\ntls_verify = false\n";
+    check_advice(&format!("{BACKENDS}{CHECK}{login}"), "mechanism = PLAIN");
+    check_advice(&format!("{BACKENDS}{CHECK}"), "tls = NO");
     for line in [
         "log_format = JSON",
         "io_driver = Epoll",
@@ -107,7 +107,8 @@ fn names_may_have_any_letter_case() {
 #[test]
 fn yes_and_no_are_accepted_everywhere() {
     for line in ["ssl = yes", "ssl = No", "haproxy = True"] {
-        check_advice(&format!("{BACKENDS}{IMAP}"), line);
+        let balancers = "haproxy_trusted_networks = '10.4.0.2'\n";
+        check_advice(&format!("{BACKENDS}{balancers}{IMAP}"), line);
     }
     check_advice(&format!("{BACKENDS}{CHECK}"), "haproxy = Yes");
     check_advice(BACKENDS, "mail_close_on_failure = YES");

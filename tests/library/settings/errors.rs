@@ -336,7 +336,7 @@ fn backends() {
     );
     check_backends(
         "'::1-::1:0:1'",
-        "The range ::1-::1:0:1 crosses a /112 boundary",
+        "The range ::1-::1:0:1 crosses a /112 boundary: write one range for each /112",
     );
     check_backends(
         "'10.0.0.1-::1'",

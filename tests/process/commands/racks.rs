@@ -107,19 +107,28 @@ fn a_disabled_rack_has_its_sessions_counted_by_backend_and_spares_all_others() {
     }
 }
 
-/// The range is longer than one batch of commands.
+/// The range is longer than a usual request line, and than a batch of the command line.
 #[test]
 fn a_long_range_goes_down_and_only_its_last_backend_leaves_the_tag_without_one() {
-    let tier = lmtp_ring(2, 40).start();
-    let flushes = tier.json(0, &["backend", "disable", &range(&tier, 0, 35), "--force"]);
+    let tier = lmtp_ring(1, 80).start();
+    let flushes = tier.json(0, &["backend", "disable", &range(&tier, 0, 75), "--force"]);
     let flushes = flushes.as_array().unwrap().iter();
     let after = Vec::from_iter(flushes.map(|flush| flush["users_after"].as_u64()));
-    assert_eq!(after, [Some(0); 36]);
-    let all = range(&tier, 0, 39);
-    let replies = tier.json(1, &["backend", "disable", &all, "--keep-users", "--force"]);
+    assert_eq!(after, [Some(0); 76]);
+    let all = range(&tier, 0, 79);
+    let words = [
+        "backend",
+        "disable",
+        &all,
+        "--keep-users",
+        "--force",
+        "--json",
+    ];
+    let (_, output, errors) = tier.run(0, &words);
+    let replies: serde_json::Value = serde_json::from_str(&output).expect(&errors);
     let replies = replies.as_array().unwrap().iter();
     let tags = replies.map(|reply| reply["tags_without_backend"].as_array().unwrap().len());
-    assert_eq!(Vec::from_iter(tags), [&[0; 39][..], &[1]].concat());
+    assert_eq!(Vec::from_iter(tags), [&[0; 79][..], &[1]].concat());
 }
 
 #[test]
