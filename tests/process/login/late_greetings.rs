@@ -5,7 +5,7 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustls::{ServerConnection, StreamOwned};
 
@@ -60,18 +60,26 @@ fn assert_one_connection(
     proxy.wait_said("trust this proxy");
     let imap = (network.address(1), 1143).into();
 
-    is_slow.store(true, Ordering::SeqCst);
-    let ann = thread::spawn(move || drop(Client::log_in(imap, "ann")));
-    wait_until("the lookup has begun", || !is_slow.load(Ordering::SeqCst));
-    wait_until("Ann is logged in", || {
-        Client::log_in(imap, "bob");
-        thread::sleep(Duration::from_millis(200));
-        ann.is_finished()
+    // One of the proxy's own checks may get the lookup in Ann's place.
+    wait_until("Ann has waited for a lookup", || {
+        let began = Instant::now();
+        is_slow.store(true, Ordering::SeqCst);
+        let ann = thread::spawn(move || {
+            Client::log_in(imap, "ann");
+            began.elapsed()
+        });
+        wait_until("the lookup has begun", || !is_slow.load(Ordering::SeqCst));
+        wait_until("Ann is logged in", || {
+            Client::log_in(imap, "bob");
+            thread::sleep(Duration::from_millis(200));
+            ann.is_finished()
+        });
+        let took = ann.join().unwrap();
+        proxy.wait_said("<ann>");
+        let log = proxy.log();
+        assert!(!log.contains("listen queue has overflowed"), "{log}");
+        took >= LOOKUP
     });
-    ann.join().unwrap();
-    proxy.wait_said("<ann>");
-    let log = proxy.log();
-    assert!(!log.contains("listen queue has overflowed"), "{log}");
 }
 
 #[test]
