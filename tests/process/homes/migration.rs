@@ -343,7 +343,7 @@ fn a_user_is_resumed_only_where_the_command_and_all_maps_agree() {
         "an earlier run had left the user suspended",
     );
     assert_eq!(tier.home("cleo@x"), Some(NEW));
-    assert_eq!(tier.read("runs"), "ann@x\nben@x\ncleo@x\n");
+    assert_eq!(tier.read("runs"), "Ann@x\nben@x\ncleo@x\n");
 
     // The proxies still say `old`, but only because they cannot read the line that may say otherwise.
     let broken = "echo 'dan@x new now' >> map1; false";

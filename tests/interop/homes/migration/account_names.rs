@@ -14,7 +14,10 @@ use crate::interop::rig::plain_client::PlainClient;
 
 const OLD: usize = 0;
 const NEW: usize = 1;
-const KEEPS_CAPITALS: &str = "auth_username_format =\n";
+const KEEP_CAPITALS: [&str; 2] = [
+    "auth_username_format = %u\n",
+    "auth_username_format = %{user}\n",
+];
 
 /// A Dovecot 2.3 and a Dovecot 2.4 behind one proxy with a default domain. No backend has one.
 struct TwoBackends(Tier<Dovecot>);
@@ -167,7 +170,10 @@ fn an_account_without_mail_keeps_its_folders() {
 
 #[test]
 fn a_list_may_have_aliases_and_address_extensions_and_leaves_no_mail_behind() {
-    let site = TwoBackends::start(Setup::default());
+    let site = TwoBackends::start(Setup {
+        settings: ["", "auth_username_chars =\n"],
+        ..Setup::default()
+    });
     for (account, messages) in [
         ("ben@example.org", 1),
         ("cem@example.org", 2),
@@ -202,7 +208,7 @@ fn a_list_may_have_aliases_and_address_extensions_and_leaves_no_mail_behind() {
 fn listed_accounts_migrate_with_their_capitals_and_without_a_domain() {
     let site = TwoBackends::start(Setup {
         accounts: &["ann", "Ben", "cem", "eve"],
-        settings: [KEEPS_CAPITALS; 2],
+        settings: KEEP_CAPITALS,
         ..Setup::default()
     });
     for (account, messages) in [("ann", 1), ("Ben", 2), ("cem", 3)] {
@@ -219,7 +225,7 @@ fn listed_accounts_migrate_with_their_capitals_and_without_a_domain() {
 #[test]
 fn an_empty_mailbox_is_in_doubt_where_any_capitals_open_another_one() {
     let site = TwoBackends::start(Setup {
-        settings: [KEEPS_CAPITALS; 2],
+        settings: KEEP_CAPITALS,
         ..Setup::default()
     });
     site.seed("McAnn", 2);
