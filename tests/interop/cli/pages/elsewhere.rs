@@ -31,7 +31,7 @@ pub const CHANGES_NOTHING: &str = "sysctl kernel.io_uring_disabled=0";
 const FOR_OUR_OWN: &str = "kill -HUP $(pidof homing)";
 
 /// The file in which a test or the package runs the whole command as a page has it.
-const ELSEWHERE: [(&str, &str); 20] = [
+const ELSEWHERE: [(&str, &str); 19] = [
     ("systemctl restart dovecot", PACKAGES),
     ("systemctl stop dovecot", PACKAGES),
     ("systemctl start dovecot", PACKAGES),
@@ -43,7 +43,6 @@ const ELSEWHERE: [(&str, &str); 20] = [
     ("systemctl start homing", PACKAGES),
     ("systemctl daemon-reload", PACKAGES),
     ("systemctl stop homing", PACKAGES),
-    ("systemctl kill --kill-whom=main -s USR2 homing", PACKAGES),
     ("journalctl -u homing | grep 'admin client'", PACKAGES),
     ("journalctl -u homing", PACKAGES),
     ("journalctl -u dovecot", PACKAGES),
