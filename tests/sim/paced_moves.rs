@@ -87,8 +87,12 @@ impl Rack {
                         is_deferred,
                     },
                 );
-                self.world
-                    .ask(n, &graceful(Request::Command(drain), seconds, None));
+                let mut request = Request::Command(drain);
+                // Beside Dovecot a graceful command is refused, so only a rate can be given.
+                if self.world.options.old.is_none() {
+                    request = graceful(request, seconds, None);
+                }
+                self.world.ask(n, &request);
             }
             self.world.pass(500 * MS);
         }
