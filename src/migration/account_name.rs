@@ -1,8 +1,8 @@
 //! Finds the name by which the old backend knows a mailbox.
 //!
-//! Homing's own name for a mailbox is in lower case and has the default domain. It is the key of records and holds, and a
-//! backend need not know it. A static userdb even opens a new, empty mailbox for it, whose copy would compare as equal.
-//! So the backend is asked about each spelling, and the one with mail is the account.
+//! Homing's own name for a mailbox is in lower case and has the default domain. It is the key of records and holds,
+//! and a backend need not know it. A static userdb even opens a new, empty mailbox for it, whose copy would compare as
+//! equal. So the backend is asked about each spelling, and the one with mail is the account.
 
 use std::cmp::Reverse;
 
@@ -90,8 +90,8 @@ impl<'a> AccountSearch<'a> {
         self.name_at_target(&names, target).map(str::to_owned)
     }
 
-    /// Sorts the likeliest account last. The given name decides between unused mailboxes, unless it is an alias or has an
-    /// address extension.
+    /// Sorts the likeliest account last. The given name decides between unused mailboxes, unless it is an alias or has
+    /// an address extension.
     fn likelihood(&self, known: &KnownName) -> impl Ord + use<> {
         let spellings = self
             .rules
@@ -195,8 +195,8 @@ impl<'a> AccountSearch<'a> {
 
     fn doubt(&self, why: &str) -> CopyError {
         CopyError::Refused(format!(
-            "{} has no mail for {}, but may have some under another spelling: {why}. Give the name as the user logs in. \
-             If the account has no mail, set its home by `homing user home`",
+            "{} has no mail for {}, but may have some under another spelling: {why}. Give the name as the user logs \
+             in. If the account has no mail, set its home by `homing user home`",
             self.source.backend,
             self.given()
         ))

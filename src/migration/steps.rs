@@ -166,8 +166,8 @@ impl Step<'_> {
         }
     }
 
-    /// The name by which the backends know the user. The last pass keeps that of a first one which has found mail, since
-    /// each rejected login would prolong the suspension.
+    /// The name by which the backends know the user. The last pass keeps that of a first one which has found mail,
+    /// since each rejected login would prolong the suspension.
     fn find_account(&self) -> Result<String, CopyError> {
         let copies = &self.caller.tier.copies;
         let first_pass = self.request.target_state.as_deref();

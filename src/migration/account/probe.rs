@@ -32,8 +32,8 @@ pub(crate) struct MailboxProbe {
     pub user: String,
     /// Whether a personal folder has a message.
     pub has_mail: bool,
-    /// For a mailbox without mail: grows with its folders, its expunged messages and its Sieve scripts. The account of a
-    /// user who forwards all mail has more than a mailbox that the probe has just created.
+    /// For a mailbox without mail: grows with its folders, its expunged messages and its Sieve scripts. The account of
+    /// a user who forwards all mail has more than a mailbox that the probe has just created.
     pub usage: u64,
     inbox: InboxIdentity,
 }

@@ -85,7 +85,7 @@ pub(super) fn show(
     Ok(Outcome::default())
 }
 
-/// What would happen to a user of whom the backends have given this `status`. `planned_by_key`: the users who would move.
+/// What would happen to a user, by the backends' `status`. `planned_by_key`: the users who would move.
 fn action(
     user: &PlannedUser,
     status: CopyStatus,

@@ -1,8 +1,8 @@
 //! The users who have failed in earlier runs. They come last, so that a repeated run reaches the others.
 //!
 //! The file has a line for each failure: the new tag, a TAB, and the name as it was given. Runs only append to it, so
-//! several may share it. It decides nothing about mail, so a run goes on without it. `--from` reads it too, perhaps after
-//! an editor has saved it.
+//! several may share it. It decides nothing about mail, so a run goes on without it. `--from` reads it too, perhaps
+//! after an editor has saved it.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;

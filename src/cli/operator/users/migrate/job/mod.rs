@@ -164,8 +164,8 @@ impl Job {
         }
     }
 
-    /// The name for the operator's command. If no backend can be asked, that is the given name with its capitals and its
-    /// domain. But an alias or a name with an address extension is rarely an account.
+    /// The name for the operator's command. If no backend can be asked, that is the given name with its capitals and
+    /// its domain. But an alias or a name with an address extension is rarely an account.
     fn account(&self) -> &str {
         let given = self.given.trim();
         let rest = self.user.strip_prefix(&given.to_ascii_lowercase());
