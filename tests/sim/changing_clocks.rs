@@ -412,10 +412,10 @@ fn assert_found(bug: Bug, name: &str, first: u64) {
 
 #[test]
 fn a_state_file_that_hides_a_wrong_clock_is_found() {
-    assert_found(Bug::SavedTimesTrusted, "S3 undone", 0);
+    assert_found(Bug::SavedTimesTrusted, "S3 undone", 3);
 }
 
 #[test]
 fn a_resumed_proxy_that_does_not_find_its_pause_is_found() {
-    assert_found(Bug::RingClockUnknown, "S3 reopened", 0);
+    assert_found(Bug::RingClockUnknown, "S3 reopened", 15);
 }
