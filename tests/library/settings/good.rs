@@ -444,9 +444,11 @@ fn the_reference_has_every_setting() {
     for key in LISTENER_KEYS.iter() {
         assert!(text.contains(&format!("### `listener.{}`", key.name)));
     }
-    assert!(
-        text.contains("| `director_user_expire` | time | `15 min` | at least 10 s | restart |")
-    );
+    let (_, entry) = text.split_once("### `director_user_expire`").unwrap();
+    let facts = entry.lines().find(|line| line.starts_with("Default: "));
+    let facts = facts.unwrap();
+    assert!(facts.starts_with("Default: `15 min`. Accepts a time"));
+    assert!(facts.ends_with("at least 10 s. An upgrade or a restart applies it."));
 }
 
 #[test]
