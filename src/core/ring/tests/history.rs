@@ -163,8 +163,12 @@ fn who_joins_to_our_right_is_told_of_the_users_that_we_are_told_of_later() {
         let mut s = Scripted::started(&Setup::default());
         let right = s.reached(33);
         let (version, me) = (format!("{VERSION}\thoming=20{joining}"), s.me(33));
-        s.batch(right, &[&version, &me, "DONE"]);
+        s.batch(right, &[&version, &me]);
+        s.awake(right);
+        // DONE to a complete ring waits that long for a left.
+        s.pass(3);
         assert!(s.all(right).contains(&"DONE".to_owned()));
+        s.say(right, "DONE");
         let left = s.met(31);
         s.batch(left, &hosts);
         let user = s.user(77, 1, 0).replace("USER", "U");
