@@ -63,8 +63,8 @@ pub struct SnapshotBuilder {
     drains: Arc<[Drain]>,
     records: Arc<Records>,
     home_records: Arc<HomeRecords>,
-    /// The next snapshot has other home records. Its backends need not be rebuilt for that.
-    has_new_homes: bool,
+    /// The next snapshot has other home records, or other flushes. Its backends need not be rebuilt for that.
+    has_news_beside_backends: bool,
     homes: HomesState,
     standbys: Standbys,
     /// The standbys of other proxies, which count instead of `standbys` while this proxy does not serve.
@@ -120,7 +120,7 @@ impl SnapshotBuilder {
             drains: Arc::default(),
             records: Arc::default(),
             home_records: Arc::default(),
-            has_new_homes: false,
+            has_news_beside_backends: false,
             homes: HomesState::default(),
             standbys: Standbys::new(),
             followed_standbys: None,
@@ -175,7 +175,7 @@ impl SnapshotBuilder {
 
     pub(super) fn set_flushing(&mut self, flushing: Arc<[BackendId]>) {
         self.flushing = flushing;
-        self.shown = None;
+        self.has_news_beside_backends = true;
     }
 
     /// Begins or ends the evacuation of a backend. Returns whether that is a change.
@@ -209,7 +209,7 @@ impl SnapshotBuilder {
 
     /// The home records, to be changed. A start puts those of its file here, before the first snapshot.
     pub fn change_home_records(&mut self) -> &mut HomeRecords {
-        self.has_new_homes = true;
+        self.has_news_beside_backends = true;
         Arc::make_mut(&mut self.home_records)
     }
 
@@ -336,7 +336,7 @@ impl SnapshotBuilder {
 
     /// Whether the next snapshot will show other backends than the last one.
     pub fn has_changed(&self) -> bool {
-        self.has_new_homes || self.shown.is_none()
+        self.has_news_beside_backends || self.shown.is_none()
     }
 
     /// Expiry times of users.
@@ -361,7 +361,7 @@ impl SnapshotBuilder {
     /// A snapshot of the present state, with the next generation.
     pub fn snapshot(&mut self, standing: RingState) -> Snapshot {
         self.generation += 1;
-        self.has_new_homes = false;
+        self.has_news_beside_backends = false;
         let shown = match self.shown.take() {
             Some(shown) => shown,
             None => self.show(),

@@ -2,7 +2,7 @@
 //! (docs/protocol/ring.md, moves). `evacuating` has what is special about backends that are down, and `pacing` how fast
 //! users leave the others. `closing` forgets, with fencing, the users who have nowhere to go.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::num::NonZeroU32;
 use std::time::Duration;
 
@@ -73,6 +73,8 @@ pub(crate) struct Flushes {
     /// Health's flushes beyond [`MAX_FLUSHES`], one for a backend at most. They move only users who wait.
     deferred: Vec<BackendFlush>,
     pace: UrgentPace,
+    /// How many backends each flush had left when they were last put into a snapshot.
+    shown: BTreeMap<Ticket, usize>,
 }
 
 impl Flushes {
@@ -152,9 +154,16 @@ impl Flushes {
 
     /// Puts the backends that are being flushed into the next snapshot. They are saved with it, and the next process says
     /// that they were.
-    pub fn show(&self, tier: &mut TierState) {
-        let backends = self.active.iter().flat_map(|flush| &flush.backends);
-        tier.show_flushing(backends.copied().collect());
+    ///
+    /// A flush takes many turns for each backend, and never gains one. So the list is made only when a number changes.
+    pub fn show(&mut self, tier: &mut TierState) {
+        let counts = self.active.iter();
+        let left = BTreeMap::from_iter(counts.map(|flush| (flush.ticket, flush.backends.len())));
+        if left != self.shown {
+            self.shown = left;
+            let backends = self.active.iter().flat_map(|flush| &flush.backends);
+            tier.show_flushing(backends.copied().collect());
+        }
     }
 
     /// Gives every flush a turn, and answers those that are over.
