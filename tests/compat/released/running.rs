@@ -144,10 +144,12 @@ fn the_state_files_and_dumps_of_earlier_releases_open_whole() {
         let (homing, _network) = run(&release);
         let state = saved(&release);
         let dump = dump(&homing, &release);
-        let users = json(&command(&homing, "map --json"));
+        let backends = json(&command(&homing, "status --json"));
         homing.stop();
         release.hold_all(&[("state", &state), ("dump", &dump)]);
-        assert_eq!(users.as_array().map(Vec::len), Some(13), "{users}");
+        let users = backends.as_array().into_iter().flatten();
+        let users = users.filter_map(|backend| backend["users"].as_u64());
+        assert_eq!(users.sum::<u64>(), 13, "{backends}");
     }
 }
 
