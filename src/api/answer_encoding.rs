@@ -16,11 +16,11 @@ const LEVEL: u8 = 6;
 /// Longer answers get zlib's fastest level, so that megabytes of settings are in time.
 const LONG_ANSWER: usize = 256 * 1024;
 
-/// The form in which an asker wants its answers. Older releases ignore that, and send plain JSON.
+/// The form in which an asker wants its answers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AnswerEncoding {
-    /// JSON in a zlib stream, in base64: a NUL would end the field of a ring line, also at an older proxy on the way.
+    /// JSON in a zlib stream, in base64: a NUL would end the field of a ring line.
     Zlib,
     /// Plain JSON, which every asker reads.
     #[default]

@@ -92,14 +92,14 @@ pub struct ProxyHomes {
     /// Whether it has listeners for mail clients or for Dovecot. A witness has none.
     pub serves_users: bool,
     /// Whether an operator's suspension also closes typed login names and listeners with their own backends there.
-    /// False: it is an older Homing.
+    /// Always true: 1.4.0 warns of a proxy that does not say so.
     #[serde(default)]
     pub suspends_accounts: bool,
     /// The proxy's `user_map`; null: it has none.
     pub map: Option<MapState>,
-    /// The proxy's home records; null: it is an older Homing.
+    /// The proxy's home records.
     #[serde(default)]
-    pub records: Option<RecordsState>,
+    pub records: RecordsState,
     /// One entry for each user of the question, in that order.
     pub users: Vec<UserHome>,
 }
@@ -181,13 +181,9 @@ pub struct Placement<'a> {
 pub enum Obstacle {
     /// The proxy cannot keep suspensions.
     #[error(
-        "proxy {0} is Dovecot's director or an older Homing, and knows no suspensions: upgrade it, or remove it from \
-         the ring"
+        "proxy {0} is Dovecot's director, and knows no suspensions: replace it by Homing, or remove it from the ring"
     )]
-    OldProxy(String),
-    /// The proxy cannot keep home records.
-    #[error("proxy {0} is an older Homing, and knows no home records: upgrade it")]
-    NoRecords(String),
+    Dovecot(String),
     /// The proxy has just started.
     #[error("proxy {0} is still receiving the home records")]
     AwaitsRecords(String),
@@ -239,15 +235,15 @@ impl Obstacle {
     /// Whether only an operator can remove it, so that waiting is of no use.
     pub fn is_lasting(&self) -> bool {
         use Obstacle::*;
-        matches!(self, OldProxy(_) | NoRecords(_) | NoStatePath(_) | NoMap(_))
+        matches!(self, Dovecot(_) | NoStatePath(_) | NoMap(_))
     }
 
     /// The proxy that is named first.
     pub fn proxy(&self) -> &str {
         use Obstacle::*;
         match self {
-            OldProxy(it) | NoStatePath(it) | Silent(it) | NotTold(it) | NotSaved(it) => it,
-            NoRecords(it) | AwaitsRecords(it) => it,
+            Dovecot(it) | NoStatePath(it) | Silent(it) | NotTold(it) | NotSaved(it) => it,
+            AwaitsRecords(it) => it,
             NoMap(it) | MapLoading(it) | Undecided(it) | Sessions(it, _) => it,
             MapRefused(it, _) | MapFailed(it, _) | Disagreement(it, ..) => it,
         }
@@ -264,10 +260,10 @@ impl HomesReport {
     /// Why this ring cannot keep suspensions.
     pub fn unsupported(&self) -> Option<Obstacle> {
         let mut missing = self.unanswered.iter();
-        let old = missing.find(|it| it.reason == NoAnswer::Unsupported);
+        let dovecot = missing.find(|it| it.reason == NoAnswer::Unsupported);
         let forgetful = self.proxies.iter().find(|it| !it.has_state_path);
-        let old = old.map(|it| Obstacle::OldProxy(it.proxy.clone()));
-        old.or(forgetful.map(|it| Obstacle::NoStatePath(it.proxy.clone())))
+        let dovecot = dovecot.map(|it| Obstacle::Dovecot(it.proxy.clone()));
+        dovecot.or(forgetful.map(|it| Obstacle::NoStatePath(it.proxy.clone())))
     }
 
     /// The proxies that should have answered.
@@ -290,20 +286,15 @@ impl HomesReport {
 
     /// Why no home record can be changed now.
     pub fn unfit_for_records(&self) -> Option<Obstacle> {
-        let of_records = |proxy: &ProxyHomes| match proxy.records {
-            None => Some(Obstacle::NoRecords(proxy.proxy.clone())),
-            Some(state) if state.is_awaited => Some(Obstacle::AwaitsRecords(proxy.proxy.clone())),
-            Some(_) => None,
-        };
-        self.unfit_for_migration()
-            .or_else(|| self.proxies.iter().find_map(of_records))
+        let waiting = self.proxies.iter().find(|proxy| proxy.records.is_awaited);
+        let waiting = waiting.map(|proxy| Obstacle::AwaitsRecords(proxy.proxy.clone()));
+        self.unfit_for_migration().or(waiting)
     }
 
     /// The first proxy whose home records are not initialised on its disk.
     pub fn uninitialised(&self) -> Option<Obstacle> {
-        let is_initialised = |state: RecordsState| state.is_initialised;
         let mut proxies = self.proxies.iter();
-        let lacking = proxies.find(|proxy| !proxy.records.is_some_and(is_initialised))?;
+        let lacking = proxies.find(|proxy| !proxy.records.is_initialised)?;
         Some(Obstacle::NotSaved(lacking.proxy.clone()))
     }
 
@@ -394,7 +385,7 @@ impl ProxyHomes {
         if self.map.as_ref().is_some_and(|it| it.is_loading) {
             return Err(Obstacle::MapLoading(name()));
         }
-        if self.records.is_some_and(|state| state.is_awaited) {
+        if self.records.is_awaited {
             return Err(Obstacle::AwaitsRecords(name()));
         }
         if let Some(error) = &user.map_error {
@@ -437,7 +428,7 @@ mod tests {
             serves_users: is_proxy,
             suspends_accounts: true,
             map: is_proxy.then(MapState::default),
-            records: Some(RecordsState::default()),
+            records: RecordsState::default(),
             users: vec![UserHome {
                 tag: is_proxy.then(|| "old".to_owned()),
                 suspension: Some("repair".to_owned()),

@@ -60,11 +60,11 @@ pub struct RingReport {
     /// The time of the named user's last successful login, with the list of failures. Absent if none is remembered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_login: Option<u64>,
-    /// The time since which `failures` is complete. Earlier ones may be only in the log. Older proxies do not report it.
+    /// The time since which `failures` is complete. Earlier ones may be only in the log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failures_since: Option<u64>,
     /// Backends that the auth service has named, with their numbers of such sessions. Each proxy adds its own.
-    /// Only a question with the limit 0 gets this, and not from older proxies.
+    /// Only a question with the limit 0 gets this.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(skip)]
     pub fixed: Vec<(BackendId, u64)>,
@@ -117,7 +117,7 @@ pub struct Unanswered {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum NoAnswer {
-    /// The proxy is Dovecot's director or an older Homing. Only its neighbours know that.
+    /// The proxy is Dovecot's director, as only its neighbours know, or its release lacks the question.
     Unsupported,
     /// The proxy's response has not come in time.
     Timeout,
@@ -402,7 +402,7 @@ mod tests {
         assert!(
             obstacle
                 .to_string()
-                .contains("10.0.0.2:9090 is Dovecot's director or an older Homing")
+                .contains("10.0.0.2:9090 is Dovecot's director")
         );
     }
 

@@ -149,7 +149,7 @@ pub(crate) fn log_failure(error: &impl Display) {
 fn log_unknown(Certificate { cert, key }: &Certificate) {
     tracing::error!(
         "clients do not see {} with {}: the keeper process uses the earlier configuration, \
-         because the file is writable by others than root, or the keeper is an older version: restart Homing",
+         because the file is writable by others than root: restart Homing",
         cert.display(),
         key.display()
     );

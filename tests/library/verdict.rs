@@ -96,7 +96,7 @@ fn the_line_has_culprit_cause_users_duration_command_and_unknown_proxies() {
     );
     assert_eq!(
         verdict_after("proxy answers no queries beside an older one", 1).summary,
-        "Yes (unknown: proxy 198.51.100.2:9090 is silent, 198.51.100.3:9090 is older)"
+        "Yes (unknown: proxy 198.51.100.2:9090 is silent, 198.51.100.3:9090 is Dovecot)"
     );
 }
 

@@ -89,10 +89,10 @@ impl Drop for PendingAnswer {
             serves_users: places_users(&config),
             suspends_accounts: true,
             map: self.map.take(),
-            records: Some(RecordsState {
+            records: RecordsState {
                 is_initialised: snapshot.home_records.is_initialised_on_disk(),
                 is_awaited: snapshot.homes.awaits_records,
-            }),
+            },
             users: users
                 .map(|(user, tag)| self.home(user, &tag, &snapshot))
                 .collect(),

@@ -5,8 +5,8 @@ use super::report::{ProxySummary, TierReport};
 use crate::ring_report::NoAnswer;
 use homing_core::words::counted;
 
-/// What speaks against stopping `proxy`. A drained proxy and a witness still vote. So does an older Homing, but its room
-/// for clients is unknown.
+/// What speaks against stopping `proxy`. A drained proxy and a witness still vote. So does Dovecot's director, but
+/// its room for clients is unknown.
 pub(super) fn stop_obstacles(tier: &TierReport, proxy: &ProxySummary) -> Vec<String> {
     let mut obstacles = Vec::new();
     let others = || {
@@ -14,12 +14,12 @@ pub(super) fn stop_obstacles(tier: &TierReport, proxy: &ProxySummary) -> Vec<Str
             .iter()
             .filter(|other| other.proxy != proxy.proxy)
     };
-    let older = tier
+    let directors = tier
         .unanswered
         .iter()
         .filter(|silent| silent.reason == NoAnswer::Unsupported);
     let (left, all) = (
-        others().count() + older.count(),
+        others().count() + directors.count(),
         tier.proxies.len() + tier.unanswered.len(),
     );
     if 2 * left <= all {

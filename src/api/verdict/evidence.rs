@@ -160,7 +160,7 @@ pub struct ProxyWarning {
 pub struct ProxyEvidence {
     /// Whether the proxy takes part in the tier.
     pub standing: Standing,
-    /// The proxy waits for other placement rules to end. Older releases could not read another [`Standing`].
+    /// The proxy waits for other placement rules to end. 1.4.0 could not read another [`Standing`].
     pub awaits_rules: bool,
     /// For how many seconds the proxy has waited for other placement rules.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -48,7 +48,7 @@ pub(super) fn summary(
         unknown
             .iter()
             .map(|UnknownProxy { proxy, reason }| match reason {
-                NoAnswer::Unsupported => format!("{proxy} is older"),
+                NoAnswer::Unsupported => format!("{proxy} is Dovecot"),
                 NoAnswer::Timeout => format!("{proxy} is silent"),
                 NoAnswer::Invalid => format!("{proxy} is unreadable"),
             }),

@@ -141,7 +141,7 @@ fn a_query_of_the_ring_names_a_dovecot_and_leaves_it_alone() {
     ] {
         let (said, status) = ring.try_homing_at(0, words);
         assert_eq!(status, Some(75), "{said}");
-        let why = format!("proxy {dovecot}:9090 is Dovecot's director or an older Homing");
+        let why = format!("proxy {dovecot}:9090 is Dovecot's director");
         assert!(said.contains(&why), "{said}");
     }
     ring.agree();

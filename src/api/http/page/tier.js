@@ -3,8 +3,6 @@
 
 // Rows of each list.
 const ROWS_SHOWN = 10;
-// The days before its expiry from which a certificate is marked, if an older proxy gives no time for that.
-const EXPIRES_SOON_DAYS = 21;
 // Each column of traffic: its title, its class, and its text for sessions and rates. Narrow screens drop the minor ones.
 const TRAFFIC = [
   ["Sessions", "sessions", (sessions) => number(sessions)],
@@ -110,7 +108,7 @@ function proxyRow(proxy) {
 
 function silentProxyRow(proxy) {
   const since = proxy.unreachable_since;
-  const state = since ? "unreachable" : proxy.reason === "unsupported" ? "older release" : "no response";
+  const state = since ? "unreachable" : proxy.reason === "unsupported" ? "Dovecot" : "no response";
   const row = element("tr", {},
     element("td", {}, proxy.proxy),
     element("td", {}, element("span", { className: `pill ${since ? "bad" : "warn"}`, textContent: state }),
@@ -179,7 +177,7 @@ function showCertificates() {
   settle(byId("certificates"), ...soonest.map((it) => {
     const days = Math.floor((it.expires - Date.now() / 1000) / 86400);
     const isOverdue = it.has_unreadable_dates ||
-      (it.renew_by ? it.renew_by <= Date.now() / 1000 : days < EXPIRES_SOON_DAYS);
+      it.renew_by <= Date.now() / 1000;
     const left = it.has_unreadable_dates ? "unreadable dates" : `${number(days)} days`;
     const kind = it.impact === "none" ? "" : days < 0 ? "bad" : isOverdue ? "warn" : "good";
     const more = it.servers.length > 1 ? ` and ${it.servers.length - 1} more` : "";

@@ -213,11 +213,8 @@ impl<'a> Logins<'a> {
             Err(error) => return Ok(Err(error.into())),
         };
         let announced = self.admin.call(ExpectTestLogin { source })?;
-        let refused = |error| {
-            Failure::temporary(format!(
-                "the running proxy accepts no test login: {error}. If it is an older version, run `homing upgrade`"
-            ))
-        };
+        let refused =
+            |error| Failure::temporary(format!("the running proxy accepts no test login: {error}"));
         let client = announced.map_err(refused)?.client;
         Ok(connection.connect(listener).map(|()| (connection, client)))
     }

@@ -10,12 +10,11 @@ use super::verdict::Verdict;
 use crate::operator::connection::source::reachable;
 use crate::operator::display::output;
 use crate::operator::failure::Failure;
-use homing_mail::{Refusal, lmtp};
+use homing_mail::Refusal;
 use homing_settings::{Config, ListenAddress, Listener};
 
 const BOUNCES: &str = "  fix: mail to this address bounces. In Dovecot compare the userdb and auth_username_format of \
     LMTP with those of logins\n";
-const TURNED_AWAY: &str = "  fix: if the running proxy is an older version, run `homing upgrade`\n";
 
 /// The user's address, and the listener at which it is tried.
 pub(super) struct Recipient<'a> {
@@ -91,9 +90,5 @@ impl<'a> Recipient<'a> {
 }
 
 fn remedy(error: &MailError) -> Option<&'static str> {
-    match error {
-        MailError::Refused(Refusal::Broken, _) => Some(BOUNCES),
-        MailError::Refused(_, response) if response == lmtp::FULL.trim_end() => Some(TURNED_AWAY),
-        _ => None,
-    }
+    matches!(error, MailError::Refused(Refusal::Broken, _)).then_some(BOUNCES)
 }

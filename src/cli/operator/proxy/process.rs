@@ -104,7 +104,7 @@ pub(crate) fn upgrade(common: &AdminOptions) -> Done {
     Ok(Outcome::default())
 }
 
-/// The last line of the status, for people at a terminal. Dovecot's director and older Homings get no line.
+/// The last line of the status, for people at a terminal. Dovecot's director gets no line.
 ///
 /// A proxy of another version is noted on standard error, since a package may have been installed without an upgrade.
 pub(crate) fn tell_release(client: &mut Client) -> Result<(), Failure> {

@@ -9,7 +9,7 @@ use homing_api::operator::ring::{ChangeProxy, ProxyAddress};
 use homing_api::ring_report::NoAnswer;
 use homing_api::tier::{ListTierSettings, ProxySummary, ShowTier, TierSetting, TierSettings};
 use homing_core::words::counted;
-use homing_settings::{Clients, ListenerKind, key};
+use homing_settings::key;
 use homing_wire::name_text::host_text;
 
 const STOP: &str = "Stop it first";
@@ -44,7 +44,8 @@ fn judge(summary: &ProxySummary, settings: &TierSettings) -> Result<(), Failure>
     });
     if has_fencing {
         Ok(())
-    } else if state.serves_dovecot || may_serve_dovecot(proxy, settings) {
+    } else if state.serves_dovecot {
+        // No drain ends their lookups.
         Err(refusal(proxy, "may serve Dovecot's processes", STOP))
     } else if state.connections > 0 {
         let state = format!("has {}", counted(state.connections, "client"));
@@ -54,16 +55,6 @@ fn judge(summary: &ProxySummary, settings: &TierSettings) -> Result<(), Failure>
     } else {
         Ok(())
     }
-}
-
-/// No drain ends the lookups of Dovecot's processes. An older proxy does not say whether it has any, so its settings
-/// decide. A service of Dovecot's master has no listeners in its file.
-fn may_serve_dovecot(proxy: &str, settings: &TierSettings) -> bool {
-    let kinds = Vec::from_iter(settings.items.iter().filter_map(|setting| {
-        value_at(setting, proxy)?;
-        ListenerKind::of(setting.name.strip_prefix("listener.")?)
-    }));
-    kinds.is_empty() || kinds.iter().any(|kind| kind.clients() == Clients::Dovecot)
 }
 
 /// The value that a proxy has for a setting, if any.

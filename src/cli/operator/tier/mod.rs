@@ -99,7 +99,7 @@ pub(crate) fn name_silent(tier: &TierReport, outcome: &mut Outcome) {
 fn silence_text(silent: &SilentProxy) -> String {
     match (silent.unreachable_since, silent.reason) {
         (Some(since), _) => format!("unreachable since {}", output::time(since)),
-        (None, NoAnswer::Unsupported) => "older release, no figures".to_owned(),
+        (None, NoAnswer::Unsupported) => "Dovecot, no figures".to_owned(),
         (None, _) => "no response".to_owned(),
     }
 }

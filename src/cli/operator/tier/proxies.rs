@@ -12,9 +12,6 @@ use homing_os::clock;
 use homing_wire::name_text::Named;
 use homing_wire::words::first_few;
 
-/// The days before its expiry from which a certificate is shown first, if an older proxy gives no time for that.
-const EXPIRES_SOON: i64 = 21;
-
 /// A proxy without an answer is a row of this list, so it is no failure.
 pub(crate) fn list(options: &TierOptions) -> Done {
     let mut client = connect(&options.common)?;
@@ -175,7 +172,7 @@ pub(crate) fn certificates(options: &TierOptions) -> Done {
             let is_overdue = certificate.has_unreadable_dates
                 || certificate
                     .renew_by
-                    .map_or(days < EXPIRES_SOON, |time| time <= clock::real().0);
+                    .is_some_and(|time| time <= clock::real().0);
             table.problem(is_overdue && certificate.impact.as_deref() != Some("none"));
         }
         table

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::MigrateArgs;
-use super::copier::{finish_at_proxy, try_at_proxy};
+use super::copier::finish_at_proxy;
 use super::copy_command::Route;
 use super::failures::FailureLog;
 use super::preflight::{Plan, PlannedUser, ask};
@@ -63,11 +63,7 @@ impl<'a> BackendChecks<'a> {
                     new_backend,
                 };
                 let request = checks.request(CopyStep::Check, &user.home.user, &route);
-                let status = match args.run {
-                    // An older proxy knows no comparison after a command.
-                    Some(_) => try_at_proxy(client, request)?.unwrap_or_default(),
-                    None => finish_at_proxy(client, request)?,
-                };
+                let status = finish_at_proxy(client, request)?;
                 if status.state == CopyState::Failed {
                     return Err(Failure::temporary(safe(&status.detail)));
                 }

@@ -6,6 +6,7 @@ use super::copy_command::CopyCommand;
 use super::link::{LinkError, ReconnectingClient};
 use crate::operator::connection::client::Client;
 use crate::operator::failure::Failure;
+use crate::operator::tier;
 use homing_api::requests::{ApiError, TypedRequest};
 use homing_core::Mono;
 use homing_os::clock;
@@ -132,23 +133,7 @@ pub(super) fn finish_at_proxy(
     client: &mut Client,
     request: impl TypedRequest<Reply = CopyStarted>,
 ) -> Result<CopyStatus, Failure> {
-    try_at_proxy(client, request)?.map_err(|why| {
-        Failure::temporary(format!(
-            "{}: this Homing may be too old to copy mail: {why}",
-            client.place()
-        ))
-    })
-}
-
-/// As [`finish_at_proxy`]. The inner error: the proxy does not understand the request.
-pub(super) fn try_at_proxy(
-    client: &mut Client,
-    request: impl TypedRequest<Reply = CopyStarted>,
-) -> Result<Result<CopyStatus, ApiError>, Failure> {
-    let id = match client.call(request)? {
-        Err(error @ ApiError::Invalid(_)) => return Ok(Err(error)),
-        other => other?.id,
-    };
+    let id = tier::call(client, request)?.id;
     let (mut users, mut cursor) = (Vec::new(), None);
     loop {
         let mut status = client.call(ShowCopy {
@@ -160,7 +145,7 @@ pub(super) fn try_at_proxy(
         match (status.state, &cursor) {
             (CopyState::Running, _) => std::thread::sleep(PAUSE),
             (_, Some(_)) => {}
-            (_, None) => return Ok(Ok(CopyStatus { users, ..status })),
+            (_, None) => return Ok(CopyStatus { users, ..status }),
         }
     }
 }
