@@ -77,7 +77,7 @@ fn every_command_has_a_manual_page() {
         "homing",
         "homing-status",
         "homing-ring-status",
-        "homing-plan-add",
+        "homing-backend-add",
         "homing-why",
     ] {
         let page = fs::read_to_string(pages.join(format!("{name}.1")));

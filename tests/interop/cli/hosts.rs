@@ -210,7 +210,7 @@ fn no_line_wraps_on_a_terminal(kind: DirectorKind) {
         "{status}"
     );
     let check = terminal("status --check");
-    assert_eq!(check.contains("gives no verdict"), !is_homing, "{check}");
+    assert_eq!(check.contains("a Homing before 1.4"), !is_homing, "{check}");
     let is_title = |line: &&str| !line.starts_with("address");
     let lines: Vec<_> = status.lines().skip_while(is_title).collect();
     assert!(lines[0].contains("weight"), "{status}");
@@ -226,6 +226,7 @@ fn no_line_wraps_on_a_terminal(kind: DirectorKind) {
     );
     let has_sandbox = rows.any(|line| line.starts_with("Sandbox: no_new_privs"));
     assert_eq!(has_sandbox, is_homing, "{wide}");
-    let has_version = rows.any(|line| line.starts_with("Version: 1."));
+    let has_version =
+        rows.any(|line| line.starts_with(concat!("Version: ", env!("CARGO_PKG_VERSION"))));
     assert_eq!(has_version, is_homing, "{wide}");
 }

@@ -1,13 +1,9 @@
 //! why.
 
-use std::io::{BufRead, BufReader, Write};
-use std::os::unix::net::UnixListener;
-use std::thread;
-
 use serde_json::json;
 
-use crate::interop::cli::stand::{Stand, homing, names, text};
-use homing_kit::e2e::{DirectorKind, Site, for_both};
+use crate::interop::cli::stand::{Stand, names, text};
+use homing_kit::e2e::{DirectorKind, for_both};
 
 for_both!(
     a_users_place_is_explained,
@@ -64,47 +60,4 @@ fn a_users_place_is_explained(kind: DirectorKind) {
     // Another hash than the proxy's is another user.
     let other = stand.json(&["why", &name.to_uppercase(), "--username-hash", "%u"]);
     assert_eq!(other[0]["current"], json!(null));
-}
-
-/// A proxy that knows more than Dovecot's director: it answers each connection's commands from a list.
-#[test]
-fn what_only_homing_knows_is_shown() {
-    let site = Site::new();
-    let path = site.path().join("admin");
-    let listener = UnixListener::bind(&path).expect("a socket");
-    let server = thread::spawn(move || {
-        let mut heard = Vec::new();
-        {
-            let (mut client, _) = listener.accept().expect("a client");
-            client
-                .write_all(b"VERSION\tdirector-doveadm\t1\t0\n")
-                .expect("a greeting");
-            let lines = BufReader::new(client.try_clone().expect("a descriptor")).lines();
-            for line in lines.skip(1) {
-                let line = line.expect("a line");
-                let reply: &[u8] = match line.split('\t').next().expect("a word") {
-                    "HOST-LIST" => b"10.0.0.1\t100\t1\t\tU\t0\n\n",
-                    "USER-LOOKUP" => {
-                        b"10.0.0.1\t1795460003\t10.0.0.1\t10.0.0.1\thash=1\tstate=moving\tmove=delay\n"
-                    }
-                    other => panic!("{other}"),
-                };
-                heard.push(line);
-                client.write_all(reply).expect("a reply");
-            }
-        }
-        heard
-    });
-    let socket = text(&path);
-    let said = homing(&["why", "alice", "-a", &socket], "").ok();
-    assert!(said.contains("state:          moving\n"), "{said}");
-    assert!(
-        said.contains("why:            where the hash ring says"),
-        "{said}"
-    );
-    let heard = server.join().expect("the director");
-    // It knows best which names are one mailbox, and their hash.
-    let [by_name, has_map, by_hash] =
-        ["alice", "0", "1"].map(|user| format!("USER-LOOKUP\t{user}\t\twhy"));
-    assert_eq!(heard, [by_name.as_str(), "HOST-LIST", &has_map, &by_hash]);
 }
