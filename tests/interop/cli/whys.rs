@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::interop::cli::stand::{Stand, names, text};
+use crate::interop::cli::stand::{Stand, names};
 use homing_kit::e2e::{DirectorKind, for_both};
 
 for_both!(
