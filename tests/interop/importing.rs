@@ -343,6 +343,8 @@ fn one_protocol_goes_over(version: Version) {
 
     let mut settings = settings(&toml);
     settings.insert("director_mail_servers".into(), backend.to_string().into());
+    // As the manual allows: this passdb returns neither ssl nor starttls, which the import cannot see.
+    assert!(settings.remove("ssl_client_ca_dir").is_some(), "{toml}");
     let listeners = settings["listener"].as_array_mut().expect("listeners");
     listeners.retain(|it| it["type"].as_str() != Some("pop3"));
     let file = write_settings(&site, &settings.to_string());

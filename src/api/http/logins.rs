@@ -104,9 +104,9 @@ pub struct Reason {
     pub text: String,
     /// The command that tells more.
     pub look: &'static str,
-    /// The same as `text`.
+    /// A copy of `text`.
     pub message: String,
-    /// The same as `look`.
+    /// A copy of `look`.
     pub next_command: String,
 }
 

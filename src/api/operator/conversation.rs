@@ -22,7 +22,7 @@ pub trait Conversation: Send {
     const COUNTS_BEFORE: u32 = 12;
     /// Most commands for [`Conversation::ask_batch`].
     const MAX_BATCH: usize = 32;
-    /// The same for a range of backends. Each batch has the hash ring built anew, which takes time for every backend.
+    /// Most commands of a batch for a range of backends. Each batch rebuilds the hash ring, at a cost for every backend.
     const MAX_RANGE_BATCH: usize = Self::MAX_BATCH;
 
     /// Sends a command and waits for its response.

@@ -51,7 +51,7 @@ pub(super) struct Account<'a> {
 }
 
 impl<'a> Account<'a> {
-    /// The same user under another name.
+    /// This account under another spelling of its name.
     pub fn named(self, name: &'a str) -> Account<'a> {
         Account { name, ..self }
     }

@@ -50,7 +50,7 @@ pub struct SessionTransfer {
     user_table: Arc<UserTable>,
     /// Mail threads that still have sessions from before the upgrade.
     full_threads: usize,
-    /// Those of them that wait for their turn to move sessions.
+    /// Mail threads that wait for their turn to move sessions.
     unstarted_threads: Range<usize>,
     /// Portions that wait until the new process has received the last one.
     packed: VecDeque<PackedPortion>,

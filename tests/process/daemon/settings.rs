@@ -41,6 +41,11 @@ fn check_names_file_line_and_key() {
     assert!(status == 0 && out.contains(note), "{out}");
     let file = site.config();
     let file = file.display();
+    std::fs::write(site.config(), format!("\n\0\n{}", site.text())).unwrap();
+    let (status, _, err) = check(&site);
+    assert_eq!(status, CONFIG, "{err}");
+    assert!(err.contains(&format!("{file}: ")), "{err}");
+    assert!(err.contains("line 2 has a NUL byte"), "{err}");
     for (line, expected) in [
         ("lookup_timeout = \"soon\"", "lookup_timeout:"),
         ("lookup_timout = \"5 s\"", "lookup_timout:"),
@@ -50,7 +55,6 @@ fn check_names_file_line_and_key() {
         ("user = \"no-such-user-here\"", "user:"),
         ("group = \"no-such-group-here\"", "group:"),
         ("log_level", ""),
-        ("\u{0}", ""),
     ] {
         std::fs::write(site.config(), format!("\n{line}\n{}", site.text())).unwrap();
         let (status, _, err) = check(&site);
