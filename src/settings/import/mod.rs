@@ -426,6 +426,7 @@ fn translate<'c>(
         let access = login::import(&mut import);
         listeners.extend(ports::import(&mut import, &access));
         listeners.extend(routed::import(&mut import));
+        restrictions::of_filters(&mut import, &listeners);
     } else {
         names::warn_of_lmtp_format(&mut import);
     }

@@ -289,6 +289,16 @@ fn a_restriction_without_a_counterpart_is_refused_and_its_harmless_twin_is_not()
         (trusted("10.6.0.2"), "4 login_trusted_networks"),
         (trusted(""), "4 login_trusted_networks"),
         (trusted("10.0.0.0/8"), ""),
+        (trusted("10.3.0.0/24").replace("imap", "lmtp"), ""),
+        (trusted("").replace("imap", "pop3"), ""),
+        (
+            trusted("").replace("imap", "!pop3"),
+            "4 login_trusted_networks",
+        ),
+        (
+            "protocol imap {;ssl_cipher_list = ECDHE-RSA-AES256-GCM-SHA384;}".to_owned(),
+            "3 ssl_cipher_list",
+        ),
         (
             trusted("10.6.0.2").replace("login_", "haproxy_"),
             "4 haproxy_trusted_networks",
