@@ -404,16 +404,22 @@ fn name_or_number(value: &DeValue<'_>) -> Result<String, InvalidValue> {
     }
 }
 
+/// Reads an address or a network. An IPv4-mapped one stands for its IPv4 form, which is how clients are compared.
 pub(crate) fn network(text: &str) -> Result<IpNet, InvalidValue> {
     if let Ok(ip) = text.parse::<IpAddr>() {
-        return Ok(ip.into());
+        return Ok(ip.to_canonical().into());
     }
     let invalid = || ranges::refusal(text).unwrap_or_else(|| format!("Invalid network '{text}'"));
     let net: IpNet = text.parse().map_err(|_| invalid())?;
-    match net.trunc() == net {
-        true => Ok(net),
-        false => Err(format!("The network '{text}' has host bits set: {}?", net.trunc()).into()),
+    if net.trunc() != net {
+        return Err(format!("The network '{text}' has host bits set: {}?", net.trunc()).into());
     }
+    let host_bits = net.max_prefix_len() - net.prefix_len();
+    Ok(match net.addr().to_canonical() {
+        // A shorter prefix would cut into the ones of the mapping, which the test of the host bits excludes.
+        ip @ IpAddr::V4(_) => IpNet::new_assert(ip, 32 - host_bits),
+        IpAddr::V6(_) => net,
+    })
 }
 
 /// Checks that concern several listeners, or a listener and other settings.

@@ -15,8 +15,8 @@ pub enum TextFault {
     /// More bytes than allowed.
     #[error("is longer than {0} bytes")]
     TooLong(u64),
-    /// Not UTF-8, and not UTF-16; which byte, from 1.
-    #[error("is not UTF-8 (byte {0})")]
+    /// Not UTF-8, and not UTF-16; in which line, from 1.
+    #[error("is not UTF-8 in line {0}: save the file as UTF-8")]
     NoText(usize),
     /// The encoding or the line ends would be misread.
     #[error("cannot be read: {0}")]
@@ -48,8 +48,10 @@ pub fn name(path: &Path) -> &Path {
 /// The file cannot be read, is too long, or is no text.
 pub fn read(path: &Path, max: u64) -> Result<String, TextFault> {
     let bytes = bytes(path, max)?;
-    String::from_utf8(bytes)
-        .map_err(|fault| TextFault::NoText(fault.utf8_error().valid_up_to() + 1))
+    String::from_utf8(bytes).map_err(|fault| {
+        let valid = &fault.as_bytes()[..fault.utf8_error().valid_up_to()];
+        TextFault::NoText(valid.split(|byte| *byte == b'\n').count())
+    })
 }
 
 /// Reads files that may have other characters in places that nobody looks at, as comments.

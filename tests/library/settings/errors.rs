@@ -644,10 +644,10 @@ fn the_file_itself() {
             "{shown}: The configuration file cannot be read: No such file or directory (os error 2)"
         )
     );
-    std::fs::write(&path, b"# \xff").unwrap();
+    std::fs::write(&path, b"\n# \xff").unwrap();
     assert_eq!(
         first(&path),
-        format!("{shown}: The configuration file is not UTF-8 (byte 3)")
+        format!("{shown}: The configuration file is not UTF-8 in line 2: save the file as UTF-8")
     );
     std::fs::write(&path, "#".repeat(5 << 20)).unwrap();
     assert_eq!(

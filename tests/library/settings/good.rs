@@ -370,14 +370,15 @@ fn listeners() {
         "{BACKEND}
 [[listener]]\ntype = 'notify'\npath = '/a//b/./n'\nowner = 1000\ngroup = 'mail'\n
 [[listener]]\ntype = 'notify'\npath = '/a/s'\nfifo = false\n
-[[listener]]\ntype = 'admin'\naddress = '[::]:9091'\nallow = ['10.0.0.0/8', '::1']\n
+[[listener]]\ntype = 'admin'\naddress = '[::]:9091'\nallow = ['::ffff:10.0.0.0/104', '::1', '::ffff:192.0.2.1']\n
 [[listener]]\ntype = 'http'\npath = '/a/http'\n"
     ));
     assert_eq!(s.listeners[0].place, ListenAddress::Fifo("/a/b/n".into()));
     assert_eq!(s.listeners[0].owner.as_deref(), Some("1000"));
     assert_eq!(s.listeners[0].mode, 0o600);
     assert_eq!(s.listeners[1].place, ListenAddress::Unix("/a/s".into()));
-    assert_eq!(s.listeners[2].allow.len(), 2);
+    let allowed = Vec::from_iter(s.listeners[2].allow.iter().map(ToString::to_string));
+    assert_eq!(allowed, ["10.0.0.0/8", "::1/128", "192.0.2.1/32"]);
     assert_eq!(s.listeners[3].kind, ListenerKind::Http);
 }
 
