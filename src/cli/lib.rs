@@ -35,6 +35,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::OnceLock;
 
+use clap::error::{ContextKind, ContextValue};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use homing_daemon::sockets::{self, default_admin::DefaultAdmin};
@@ -168,9 +169,29 @@ impl From<RunArgs> for RunOptions {
 fn parse() -> Result<Cli, clap::Error> {
     let mut root = Cli::command();
     let line = leading::behind_the_command(std::env::args_os().collect(), &root)?;
-    let matches = root.try_get_matches_from_mut(line)?;
+    let matches = root.try_get_matches_from_mut(line);
+    let matches = matches.map_err(|error| suggest_groups(error, &root))?;
     invocation::remember(&root, &matches);
     Cli::from_arg_matches(&matches)
+}
+
+/// For a word that lacks its group, suggests the commands with that word: `user resume` for `resume`. clap would offer
+/// `restore` and `remove`.
+fn suggest_groups(mut error: clap::Error, root: &clap::Command) -> clap::Error {
+    let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidSubcommand) else {
+        return error;
+    };
+    let groups = root.get_subcommands();
+    let groups = groups.filter(|group| group.find_subcommand(word).is_some());
+    let commands =
+        Vec::from_iter(groups.map(|group| format!("homing {} {word}", group.get_name())));
+    if !commands.is_empty() {
+        error.insert(
+            ContextKind::SuggestedSubcommand,
+            ContextValue::Strings(commands),
+        );
+    }
+    error
 }
 
 /// Prints the help that was asked for, or what is wrong with the command line.

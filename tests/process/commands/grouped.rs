@@ -81,6 +81,21 @@ fn a_removed_name_is_an_error_of_usage() {
     }
 }
 
+#[test]
+fn a_word_without_its_group_gets_the_whole_command_as_a_tip() {
+    for (word, command) in [
+        ("resume", "'homing user resume'"),
+        ("migrate", "'homing user migrate'"),
+        ("example", "'homing config example'"),
+    ] {
+        let (_, said) = without_proxy(&[word]);
+        assert!(
+            said.contains(command) && !said.contains("'remove'"),
+            "{said}"
+        );
+    }
+}
+
 /// Answers every command with an empty list, as a daemon that announces no features. Returns the commands.
 fn answer_without_features(listener: &UnixListener) -> Vec<String> {
     let (mut stream, _) = listener.accept().unwrap();
