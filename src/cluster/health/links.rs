@@ -225,7 +225,12 @@ impl Worker {
         let Some(from) = conn.from else {
             let (minor, me) = Line::parse_hello(line).map_err(wrong)?;
             self.check_identity(me, conn)?;
-            self.health.admit(me, minor, self.now).map_err(wrong)?;
+            // A refused proxy dials again every few seconds, and is logged only once.
+            let is_logged = self.health.votes().too_old(self.now).any(|id| id == me);
+            match self.health.admit(me, minor, self.now) {
+                Err(_) if is_logged => return Err(String::new()),
+                admitted => admitted.map_err(wrong)?,
+            }
             conn.from = Some(me);
             self.setup.member_names.look_up(me);
             let hello = Line::Hello { minor, me };
