@@ -127,6 +127,9 @@ fn an_operation_that_returns_after_any_step_takes_each_step_once_and_has_the_sam
     let script = |said: &[String]| match said.last()?.as_str() {
         "HOMING-SESSIONS" => Some("OK\t3"),
         "HOMING-SESSIONS-LEFT" => Some("OK\t1"),
+        "HOMING-REQUEST" => Some(
+            r#"{"Ok":{"sessions":[],"failures":[],"answered":["a:1"],"truncated":[],"unanswered":[]}}"#,
+        ),
         _ => Some("OK"),
     };
     let kick = KickUser {

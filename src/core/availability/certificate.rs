@@ -111,9 +111,8 @@ pub(super) fn of_ring() -> Objection {
     Objection {
         kind: ObjectionKind::Transient,
         everybody: CanLogIn::Partly,
-        text: format!(
-            "certificate of the ring: it has expired, and other proxies reject new connections: renew it"
-        ),
+        text: "certificate of the ring: it has expired, and other proxies reject new connections: renew it"
+            .to_owned(),
         look: RING,
     }
 }

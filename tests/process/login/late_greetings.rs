@@ -5,12 +5,13 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustls::{ServerConnection, StreamOwned};
 
 use crate::process::rig::stage::lone_site;
 use crate::process::tls::backend_verification::Authority;
+use homing::os::clock;
 use homing_kit::networks::Network;
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::wait_until;
@@ -62,11 +63,11 @@ fn assert_one_connection(
 
     // One of the proxy's own checks may get the lookup in Ann's place.
     wait_until("Ann has waited for a lookup", || {
-        let began = Instant::now();
+        let began = clock::mono();
         is_slow.store(true, Ordering::SeqCst);
         let ann = thread::spawn(move || {
             Client::log_in(imap, "ann");
-            began.elapsed()
+            clock::mono().duration_since(began)
         });
         wait_until("the lookup has begun", || !is_slow.load(Ordering::SeqCst));
         wait_until("Ann is logged in", || {

@@ -102,7 +102,7 @@ impl<'a, 'p> Run<'a, 'p> {
             let step = job.poll(&mut self.shared);
             count += usize::from(step.is_some());
             if let Some(Step::Over(ending)) = step {
-                endings.push((at, ending));
+                endings.push((at, *ending));
             }
         }
         self.end_jobs(endings);
@@ -128,7 +128,7 @@ impl<'a, 'p> Run<'a, 'p> {
             if job.is_untouched() {
                 endings.push((at, not_started()));
             } else if let Some(Step::Over(ending)) = job.cancel() {
-                endings.push((at, ending));
+                endings.push((at, *ending));
             }
         }
         self.end_jobs(endings);
@@ -201,7 +201,7 @@ impl<'a, 'p> Run<'a, 'p> {
             }
             has_advanced |= !matches!(step, Step::Waits(_));
             if let Step::Over(ending) = step {
-                endings.push((at, ending));
+                endings.push((at, *ending));
             } else if let Some(pid) = self.jobs[at].orphan() {
                 let user = &self.jobs[at].user;
                 let text =

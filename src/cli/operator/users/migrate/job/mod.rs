@@ -99,7 +99,7 @@ pub(super) enum Step {
     Advanced,
     /// The job waits, for this reason.
     Waits(String),
-    Over(Ending),
+    Over(Box<Ending>),
 }
 
 pub(super) struct Job {
@@ -141,7 +141,7 @@ impl From<LinkError> for Step {
 }
 
 fn over(verdict: Verdict, text: impl Into<String>) -> Step {
-    Step::Over(Ending::new(verdict, text))
+    Step::Over(Box::new(Ending::new(verdict, text)))
 }
 
 impl Job {
@@ -233,7 +233,7 @@ impl Job {
     fn withdraw(&mut self, ending: Ending) -> Step {
         match self.note {
             Some(_) => self.enter(Stage::NotCopied(ending)),
-            None => Step::Over(ending),
+            None => Step::Over(Box::new(ending)),
         }
     }
 

@@ -150,7 +150,7 @@ impl Job {
     ) -> Result<Step, Step> {
         let own = self.own_reason();
         let Err(obstacle) = report.confirm_suspension(None) else {
-            return Ok(Step::Over(ending));
+            return Ok(Step::Over(Box::new(ending)));
         };
         let has_own = self.has_own_suspension(report);
         // Again after a restart of the proxy. It refuses if the suspension is lifted already, or is another one.
