@@ -398,6 +398,13 @@ fn clock_seeds() {
     assert!(report.logins_succeed(), "too few users had sessions");
 }
 
+#[test]
+fn a_flush_voids_a_move_whose_stamp_is_in_the_future() {
+    for seed in [898, 1494] {
+        assert_eq!(run(seed, None, false).violation, None, "seed {seed}");
+    }
+}
+
 /// The search begins at a seed that is known to show the bug.
 fn assert_found(bug: Bug, name: &str, first: u64) {
     let is_found = |&seed: &u64| {

@@ -7,6 +7,7 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::backends::Backend;
+use crate::future::is_evidence;
 use crate::ip_text::ip_order;
 use crate::stamp::FineStamp;
 use crate::users::shard_of;
@@ -102,6 +103,14 @@ impl MoveLog {
         while self.by_age.first().is_some_and(is_old) {
             self.remove_oldest();
         }
+    }
+
+    /// The users whose last moves have stamps in the future.
+    pub fn users_with_future_moves(&self, now: Wall) -> Vec<UserKey> {
+        let newest = self.by_age.iter().rev();
+        let future =
+            newest.take_while(|(stamp, _)| !is_evidence(FineStamp::second_of(*stamp), now));
+        Vec::from_iter(future.map(|&(_, (hash, tag))| UserKey { tag, hash }))
     }
 
     pub fn users_of(&self, shard: usize) -> Vec<UserKey> {

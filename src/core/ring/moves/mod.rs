@@ -364,6 +364,13 @@ impl UserMoves {
             return;
         }
         tier.refresh(table);
+        // A flush voids a move by its time, which fails for a stamp in the future. That move would be in force again when
+        // its user returns, and outrank the moves of a proxy that has started meanwhile and never seen the stamp.
+        for key in self.log.users_with_future_moves(tier.now().wall) {
+            if tier.peek(key, table).is_none() && !self.held.contains_key(&key) {
+                self.log.remove(key);
+            }
+        }
         let moving = self.running.iter().map(|moving| moving.key);
         let lost: Vec<UserKey> = moving
             .filter(|&key| tier.peek(key, table).is_none())
