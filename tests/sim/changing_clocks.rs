@@ -307,7 +307,7 @@ impl Story<'_> {
         self.world.blocked.clear();
     }
 
-    /// A proxy with a right clock learns all users anew.
+    /// A proxy with a right clock learns all users again.
     fn restart_another(&mut self) {
         let count = self.world.options.proxies;
         let n = (self.subject + 1 + self.rng.index(count - 1)) % count;
@@ -403,6 +403,11 @@ fn a_flush_voids_a_move_whose_stamp_is_in_the_future() {
     for seed in [898, 1494] {
         assert_eq!(run(seed, None, false).violation, None, "seed {seed}");
     }
+}
+
+#[test]
+fn a_last_backend_that_had_no_users_at_its_disabling_stays_closed() {
+    assert_eq!(run(1502, None, false).violation, None);
 }
 
 /// The search begins at a seed that is known to show the bug.

@@ -72,11 +72,16 @@ impl Closing {
 }
 
 impl BackendFlush {
-    /// Whether the flush is to close this backend. Only an operator who has named it locks its users out.
+    /// Whether the flush is to close this backend.
     pub(super) fn closes(&self, backend: BackendId, tier: &TierState) -> bool {
+        tier.has_fencing() && self.locks_out(backend, tier)
+    }
+
+    /// Whether the users of a backend that is down lose it although they get no other. Only an operator who has named
+    /// it orders that.
+    pub(super) fn locks_out(&self, backend: BackendId, tier: &TierState) -> bool {
         let known = tier.backends().find(backend);
-        tier.has_fencing()
-            && self.is_named
+        self.is_named
             && self.ticket < Ticket::FIRST_OF_HOST_NAMES
             && self.is_forced_at(backend, tier)
             && known.is_some_and(|known| !tier.has_substitute(known))

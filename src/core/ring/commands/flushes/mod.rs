@@ -155,11 +155,13 @@ impl Flushes {
     /// Puts the backends that are being flushed into the next snapshot. They are saved with it, and the next process says
     /// that they were.
     ///
-    /// A flush takes many turns for each backend, and never gains one. So the list is made only when a number changes.
+    /// Making the list again after each backend would be quadratic in a long range, so an eighth of it may be finished.
     pub fn show(&mut self, tier: &mut TierState) {
         let counts = self.active.iter();
         let left = BTreeMap::from_iter(counts.map(|flush| (flush.ticket, flush.backends.len())));
-        if left != self.shown {
+        let is_outdated = |(left, shown): (&usize, &usize)| *left < shown - shown / 8;
+        let mut counts = left.values().zip(self.shown.values());
+        if !left.keys().eq(self.shown.keys()) || counts.any(is_outdated) {
             self.shown = left;
             let backends = self.active.iter().flat_map(|flush| &flush.backends);
             tier.show_flushing(backends.copied().collect());
@@ -639,6 +641,9 @@ impl BackendFlush {
             tier.end_batch();
         }
         if !self.must_look_again(backend, tier) {
+            if staying == 0 && self.must_note_closing(backend, tier) {
+                lines.drop_backend(backend, Fate::Emptied, None, None, tier);
+            }
             self.findings = Findings::default();
             self.backends.pop_front();
             let task = mover
@@ -649,6 +654,15 @@ impl BackendFlush {
             self.not_emptied.extend((staying > 0).then_some(backend));
             self.staying_task = task.or(self.staying_task.take());
         }
+    }
+
+    /// Whether a last backend that has no users here still needs HOST-FLUSH. A proxy that is away may remember users
+    /// there, and only the time of that flush makes it forget them. With fencing it forgets them with its lease.
+    fn must_note_closing(&self, backend: BackendId, tier: &TierState) -> bool {
+        let known = tier.backends().find(backend);
+        !tier.has_fencing()
+            && self.locks_out(backend, tier)
+            && known.is_some_and(|known| !known.is_closed())
     }
 
     /// Whether somebody may have come to a backend that must be empty since it was looked through: by a move, a
