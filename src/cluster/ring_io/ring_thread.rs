@@ -318,7 +318,8 @@ impl<M: Machine> RingIo<M> {
     pub(super) fn read_mailbox(&mut self) {
         let mut requests = Vec::new();
         for message in self.mailbox.take() {
-            if !matches!(message, Message::Request(..)) {
+            // Each change comes with its audit entry, and each batch costs a snapshot of all backends.
+            if !matches!(message, Message::Request(..) | Message::Audit(_)) {
                 self.request(&mut requests);
             }
             match message {

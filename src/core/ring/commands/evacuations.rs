@@ -44,22 +44,23 @@ pub(crate) struct Evacuations {
     by_backend: BTreeMap<BackendId, Evacuation>,
     /// The users whose logins have waited here in this interval. Each has an entry in the user table.
     requested: BTreeSet<UserKey>,
+    /// The shares of clients that are disconnected at the end of this input.
+    due_shares: Vec<(BackendId, u32)>,
 }
 
 impl Evacuations {
     /// Tells all proxies that this one flushes `backend`, and which `share` of its clients they are to disconnect.
-    pub(super) fn announce<T: Table>(
+    pub(super) fn announce(
         &mut self,
         backend: BackendId,
         share: Option<u32>,
         tier: &mut TierState,
-        table: &mut T,
     ) {
         let line = EvacuationLine {
             share,
             ..own_line(backend, None, &tier.mesh)
         };
-        self.follow(line, tier, table);
+        self.follow(line, tier);
     }
 
     /// A login waits here for the move of its user. Returns the user if this proxy is the one to move it.
@@ -77,37 +78,26 @@ impl Evacuations {
         if !self.requested.insert(key) {
             return None;
         }
-        self.follow(own_line(backend, Some(request), &tier.mesh), tier, table)
+        self.follow(own_line(backend, Some(request), &tier.mesh), tier)
     }
 
     /// Handles a received EVACUATE or MOVE-FIRST line. Returns a user whom this proxy is asked to move.
-    pub fn received<T: Table>(
-        &mut self,
-        line: EvacuationLine,
-        tier: &mut TierState,
-        table: &mut T,
-    ) -> Option<WaitingUser> {
+    pub fn received(&mut self, line: EvacuationLine, tier: &mut TierState) -> Option<WaitingUser> {
         let mesh = &tier.mesh;
         if mesh.is_home(line.origin, line.turns) || !mesh.may_go_on(line.hops, line.turns) {
             return None;
         }
-        self.follow(line, tier, table)
+        self.follow(line, tier)
     }
 
-    fn follow<T: Table>(
-        &mut self,
-        mut line: EvacuationLine,
-        tier: &mut TierState,
-        table: &mut T,
-    ) -> Option<WaitingUser> {
+    fn follow(&mut self, mut line: EvacuationLine, tier: &mut TierState) -> Option<WaitingUser> {
         let backend = line.backend;
         let tag = tier.backends().find(backend)?.tag;
         match line.request {
             None => {
                 self.renew(backend, line.origin, tier);
-                if let Some(share) = line.share {
-                    disconnect_clients(backend, share, tier, table);
-                }
+                self.due_shares
+                    .extend(line.share.map(|share| (backend, share)));
             }
             Some(request) if request.mover == tier.mesh.me() => {
                 let hash = UserHash(request.user.get());
@@ -162,24 +152,23 @@ impl Evacuations {
                 .set(Timer::Evacuations, now + REPEAT_INTERVAL);
         }
     }
-}
 
-/// Disconnects a share of a backend's clients, if their next logins wait for a move.
-fn disconnect_clients<T: Table>(
-    backend: BackendId,
-    share: u32,
-    tier: &mut TierState,
-    table: &mut T,
-) {
-    // Logins must see the evacuation before a client comes back.
-    tier.refresh(table);
-    let Some(known) = tier.backends().find(backend).filter(|known| known.down) else {
-        return;
-    };
-    if tier.has_substitute(known) {
-        table
-            .proxy()
-            .end_sessions(EndSessions::Evacuated { backend, share });
+    /// Disconnects the announced shares of clients, if their next logins wait for a move. One snapshot serves all
+    /// backends of a range.
+    pub fn disconnect_clients<T: Table>(&mut self, tier: &mut TierState, table: &mut T) {
+        if self.due_shares.is_empty() {
+            return;
+        }
+        // Logins must see the evacuation before a client comes back.
+        tier.refresh(table);
+        let served = tier.served_tags();
+        for (backend, share) in self.due_shares.drain(..) {
+            let known = tier.backends().find(backend);
+            if known.is_some_and(|known| known.down && served.contains(&known.tag)) {
+                let evacuated = EndSessions::Evacuated { backend, share };
+                table.proxy().end_sessions(evacuated);
+            }
+        }
     }
 }
 

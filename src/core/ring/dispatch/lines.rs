@@ -199,7 +199,7 @@ impl Ring {
                 self.follow_quiet_answer(answer, table);
             }
             Command::Evacuation(line) => {
-                if let Some(user) = self.evacuations.received(line, tier, table) {
+                if let Some(user) = self.evacuations.received(line, tier) {
                     self.flushes.move_first(user, tier, table);
                 }
             }

@@ -70,6 +70,7 @@ impl Ring {
             &mut self.evacuations,
             &mut mover,
         );
+        self.evacuations.disconnect_clients(mover.tier, mover.table);
         self.flushes.show(mover.tier);
         mover.tier.show_drains();
         self.backend_lines.forget_emptied(mover.tier, mover.table);

@@ -14,6 +14,7 @@
 //! | `recent_lines` | lines about users that came a moment ago |
 //! | `settings` | settings that must be the same everywhere |
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,7 +29,7 @@ use crate::pairs::PairRole;
 use crate::placement_rules::RulesGate;
 use crate::snapshot::{RingState, Snapshot};
 use crate::snapshot_builder::SnapshotBuilder;
-use crate::{BackendSlot, Mono};
+use crate::{BackendSlot, Mono, TagId};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
 
@@ -275,9 +276,17 @@ impl TierState {
 
     /// Whether a backend of its tag can take the users of one that is down.
     pub fn has_substitute(&self, down: &Backend) -> bool {
-        self.backends().iter().any(|other| {
-            other.tag == down.tag && takes_users(other) && self.must_serve(other).is_ok()
-        })
+        self.serving().any(|other| other.tag == down.tag)
+    }
+
+    /// The tags in which a backend takes users.
+    pub fn served_tags(&self) -> BTreeSet<TagId> {
+        self.serving().map(|backend| backend.tag).collect()
+    }
+
+    fn serving(&self) -> impl Iterator<Item = &Backend> {
+        let backends = self.backends().iter();
+        backends.filter(|backend| takes_users(backend) && self.must_serve(backend).is_ok())
     }
 
     /// Has the driver end sessions that no move waits for.

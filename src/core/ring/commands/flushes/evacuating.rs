@@ -120,7 +120,7 @@ impl Flushes {
                     let share = (!flush.is_limited(mover.tier)).then_some(flush.announcements);
                     flush.announcements = flush.announcements.wrapping_add(1);
                     for backend in backends {
-                        evacuations.announce(backend, share, mover.tier, mover.table);
+                        evacuations.announce(backend, share, mover.tier);
                     }
                 }
             }
@@ -156,9 +156,10 @@ impl BackendFlush {
 
     /// The backends whose logins wait. Users without another backend go on using theirs, unless the flush closes it.
     fn announced(&self, tier: &TierState) -> impl Iterator<Item = BackendId> {
+        let served = tier.served_tags();
         self.evacuated(tier).filter(move |&backend| {
             let known = tier.backends().find(backend);
-            known.is_some_and(|known| tier.has_substitute(known)) || self.closes(backend, tier)
+            known.is_some_and(|known| served.contains(&known.tag)) || self.closes(backend, tier)
         })
     }
 
