@@ -23,8 +23,8 @@ groups:
         annotations:
           summary: "Nobody can log in"
           description: >-
-            {{ range printf "topk(5, max by (cause, backend, proxy) (homing_tier_fault{job=%q,namespace=%q,answer=~'partly|no'}))" $labels.job $labels.namespace | query -}}
-            {{ .Labels.cause }}{{ with .Labels.backend }} at backend {{ . }}{{ end }}{{ with .Labels.proxy }} at proxy {{ . }}{{ end }}.
+            {{ range printf "topk(5, max by (code, cause, backend, proxy) (homing_tier_fault{job=%q,namespace=%q,answer=~'partly|no'}))" $labels.job $labels.namespace | query -}}
+            {{ or .Labels.code .Labels.cause }}{{ with .Labels.backend }} at backend {{ . }}{{ end }}{{ with .Labels.proxy }} at proxy {{ . }}{{ end }}.
             {{ end }}homing status has the details, and the next command.
       - alert: HomingNotEverybodyCanLogIn
         # Both answers count, or an outage that alternates between them would never page. Only the proxies
@@ -47,8 +47,8 @@ groups:
         annotations:
           summary: "Some users cannot log in, or get no mail"
           description: >-
-            {{ range printf "topk(5, max by (cause, backend, proxy) (homing_tier_fault{job=%q,namespace=%q,answer=~'partly|no'}))" $labels.job $labels.namespace | query -}}
-            {{ .Labels.cause }}{{ with .Labels.backend }} at backend {{ . }}{{ end }}{{ with .Labels.proxy }} at proxy {{ . }}{{ end }}.
+            {{ range printf "topk(5, max by (code, cause, backend, proxy) (homing_tier_fault{job=%q,namespace=%q,answer=~'partly|no'}))" $labels.job $labels.namespace | query -}}
+            {{ or .Labels.code .Labels.cause }}{{ with .Labels.backend }} at backend {{ . }}{{ end }}{{ with .Labels.proxy }} at proxy {{ . }}{{ end }}.
             {{ end }}homing status has the details, and the next command.
       - alert: HomingAllProxiesGone
         # Pods without an address vanish from service discovery. Only the past shows which namespace had some.
@@ -77,8 +77,8 @@ groups:
         annotations:
           summary: "Everybody can log in, but the tier is at risk"
           description: >-
-            {{ range printf "topk(5, max by (cause, backend, proxy) (homing_tier_fault{job=%q,namespace=%q,answer=~'at_risk'}))" $labels.job $labels.namespace | query -}}
-            {{ .Labels.cause }}{{ with .Labels.backend }} at backend {{ . }}{{ end }}{{ with .Labels.proxy }} at proxy {{ . }}{{ end }}.
+            {{ range printf "topk(5, max by (code, cause, backend, proxy) (homing_tier_fault{job=%q,namespace=%q,answer=~'at_risk'}))" $labels.job $labels.namespace | query -}}
+            {{ or .Labels.code .Labels.cause }}{{ with .Labels.backend }} at backend {{ . }}{{ end }}{{ with .Labels.proxy }} at proxy {{ . }}{{ end }}.
             {{ end }}homing status has the details, and the next command.
       - alert: HomingDown
         expr: up{job="homing"} == 0

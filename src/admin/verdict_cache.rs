@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use homing_api::verdict::Verdict;
 use homing_core::Mono;
-use homing_core::availability::Objection;
+use homing_core::findings::Statement;
 use homing_os::clock;
 use parking_lot::Mutex;
 
@@ -24,7 +24,7 @@ pub struct VerdictCache(Mutex<Cached>);
 struct Cached {
     /// The verdict, and when it was made.
     latest: Option<(Arc<Verdict>, Mono)>,
-    objections: Vec<Objection>,
+    objections: Vec<Statement>,
     next_refresh: Mono,
     wanted_until: Mono,
 }
@@ -63,12 +63,12 @@ impl VerdictCache {
     }
 
     /// Keeps what this proxy has found while it answered a query.
-    pub(crate) fn store_objections(&self, objections: Vec<Objection>) {
+    pub(crate) fn store_objections(&self, objections: Vec<Statement>) {
         self.0.lock().objections = objections;
     }
 
     /// What this proxy has found for its last answer.
-    pub(crate) fn objections(&self) -> Vec<Objection> {
+    pub(crate) fn objections(&self) -> Vec<Statement> {
         self.0.lock().objections.clone()
     }
 

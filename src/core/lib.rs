@@ -43,7 +43,8 @@
 //! | [`rejected_logins`] | the known clients that each backend has rejected lately |
 //! | [`listener_faults`] | connections that have failed before they named a user |
 //! | [`delayed_logins`] | the addresses at which many right passwords have waited |
-//! | [`availability`] | whether everybody can log in |
+//! | [`findings`] | all that the status can say |
+//! | [`availability`] | which findings a proxy's own state has |
 //! | [`split`] | which proxies this one does not reach, and when that is logged |
 //! | [`stats`] | what serving cores count |
 //! | [`kick_cause`] | why the ring ends a session |
@@ -65,6 +66,7 @@ pub mod bans;
 pub mod delayed_logins;
 pub mod expiry;
 pub mod failures;
+pub mod findings;
 mod future;
 pub mod hash_ring;
 pub mod health;

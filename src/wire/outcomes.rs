@@ -47,6 +47,9 @@ pub enum Fault {
     Limit,
     /// The proxy's spool cannot hold a message.
     Spool,
+    /// A fault that a later release has added. Its users count, although this release cannot name it.
+    #[serde(other)]
+    Unknown,
 }
 
 impl Fault {

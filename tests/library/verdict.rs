@@ -413,6 +413,7 @@ fn more_proxies_that_wait_than_serve_page_after_a_minute() {
             warnings: vec![ProxyWarning {
                 answer: Answer::No,
                 cause: None,
+                code: None,
                 text: why.to_owned(),
                 next_command: "homing config show".to_owned(),
             }],

@@ -23,7 +23,7 @@ fn a_reason_has_the_terms_of_the_manual_and_quoted_text_stays() {
     let text = "this proxy is alone, 1 of 2 proxies heard: 10.0.0.2:9090 is silent";
     assert_eq!([&silent.text, &silent.message], [text; 2]);
     assert_eq!(
-        [silent.look, &silent.next_command],
+        [&silent.look, &silent.next_command],
         ["homing proxy list"; 2]
     );
 }

@@ -15,7 +15,7 @@ fn anchor(heading: &str) -> String {
 }
 
 /// Whether the page of a link exists, and has the section that the link may name.
-fn exists(link: &str) -> bool {
+pub fn exists(link: &str) -> bool {
     let (page, section) = link.split_once('#').unwrap_or((link, ""));
     let Ok(text) = fs::read_to_string(manual::repository().join(page)) else {
         return false;

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 mod comments;
+mod findings;
 mod layers;
 mod links;
 mod manual;

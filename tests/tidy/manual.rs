@@ -160,16 +160,3 @@ fn the_table_of_alerts_is_that_of_the_rules() {
         "run HOMING_RECORD=1 cargo test --workspace --test tidy alerts"
     );
 }
-
-#[test]
-fn troubleshooting_begins_with_every_cause_of_the_verdict() {
-    let page = manual::read("docs/operate/troubleshooting.md");
-    let first_section = page.split("\n## ").nth(1).expect("a section");
-    let code = manual::read("src/api/verdict/document.rs");
-    let (_, table) = code.split_once("\ncauses! {").expect("the causes");
-    let rows = table.lines().take_while(|line| *line != "}");
-    let mut causes = Vec::from_iter(rows.filter_map(|row| row.split('"').nth(1)));
-    assert!(causes.len() > 20, "only {causes:?} are found");
-    causes.retain(|cause| !first_section.contains(&format!("`{cause}`")));
-    assert!(causes.is_empty(), "the table lacks {causes:?}");
-}

@@ -7,6 +7,7 @@ use homing_api::verdict::{
     BackendEvidence, BackendUse, CheckedBackend, ProxyEvidence, ProxyWarning, Standing, Unchecked,
 };
 use homing_core::availability::{Facts, Tag};
+use homing_core::findings;
 use homing_core::health::Row;
 use homing_os::clock;
 use homing_settings::Config;
@@ -72,10 +73,14 @@ pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
         closed_tags: closed_tags(&facts.tags),
         warnings: of_listeners
             .chain(objections.into_iter().filter_map(ProxyWarning::of))
-            .chain(programs.into_iter().map(ProxyWarning::of_program))
+            .chain(
+                programs
+                    .iter()
+                    .map(|fault| findings::program_unusable(fault).into()),
+            )
             .chain(ProxyWarning::of_unusable_checks(&rows))
             .chain(ProxyWarning::of_missing_ipv6(&without_ipv6))
-            .chain(without_source.map(ProxyWarning::of_missing_source))
+            .chain(without_source.map(|backend| findings::source_ports_exhausted(backend).into()))
             .chain(delayed_address.map(ProxyWarning::from))
             .chain(ProxyWarning::of_pending_settings(&pending))
             .collect(),

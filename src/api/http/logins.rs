@@ -4,8 +4,9 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use homing_core::Wall;
-use homing_core::availability::{CanLogIn, Facts, Objection};
+use homing_core::availability::Facts;
 use homing_core::failures::{Recent, SPAN};
+use homing_core::findings::{Answer, Statement};
 use homing_core::homes::MapAgreement;
 use homing_core::ring::FencingStatus;
 use homing_wire::ring::MemberId;
@@ -100,10 +101,12 @@ impl Fencing {
 pub struct Reason {
     /// How bad the reason is: `partly`, `no`, or `yes` for a warning.
     pub everybody: &'static str,
+    /// The name of the finding in the manual's list.
+    pub code: &'static str,
     /// The reason, in words that a release may change.
     pub text: String,
     /// The command that tells more.
-    pub look: &'static str,
+    pub look: String,
     /// A copy of `text`.
     pub message: String,
     /// A copy of `look`.
@@ -144,12 +147,13 @@ impl Logins {
     /// The report of what was seen at `at`.
     pub fn of(facts: &Facts, at: Wall) -> Logins {
         let availability = facts.availability();
-        let reason = |objection: &Objection| Reason {
-            everybody: objection.everybody.word(),
+        let reason = |objection: &Statement| Reason {
+            everybody: objection.own_answer.word(),
+            code: objection.code,
             text: objection.text.clone(),
-            look: objection.look,
+            look: objection.next_command.clone(),
             message: objection.text.clone(),
-            next_command: objection.look.to_owned(),
+            next_command: objection.next_command.clone(),
         };
         let tag = |it: &homing_core::availability::Tag| Tag {
             tag: it.name.clone(),
@@ -167,11 +171,11 @@ impl Logins {
         };
         let missing = u32::try_from(facts.ring.missing.len()).unwrap_or(u32::MAX);
         let planned = usize::from(facts.has_left) + usize::from(!facts.ring.absent.is_empty());
-        let is_fault = |it: &&Objection| it.everybody != CanLogIn::Yes;
+        let is_fault = |objection: &&Statement| objection.own_answer != Answer::Yes;
         let faults = availability.objections.iter().filter(is_fault).count();
         let refusing = facts.ring.split.rejections.keys();
         Logins {
-            only_maintenance: availability.everybody == CanLogIn::Partly && faults == planned,
+            only_maintenance: availability.everybody == Answer::Partly && faults == planned,
             everybody: availability.everybody.word(),
             summary: availability.to_string(),
             reasons: availability.objections.iter().map(reason).collect(),

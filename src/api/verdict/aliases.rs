@@ -3,10 +3,10 @@
 
 use std::cmp::Reverse;
 
-use super::document::{Answer, Cause};
 use super::evidence::TierEvidence;
 use super::symptom::{Place, Symptom};
 use super::watched::AliasesInForce;
+use homing_core::findings;
 
 /// Seconds in which a configuration tool reloads a few proxies.
 const ROLLOUT: u64 = 30;
@@ -31,18 +31,8 @@ pub(super) fn symptoms(tier: &TierEvidence) -> Vec<Symptom<'_>> {
         .iter()
         .filter(|(_, aliases)| aliases.digest != usual.digest);
     odd.map(|(name, aliases)| Symptom {
-        detail: format!(
-            "the aliases of username_alias_file differ from proxy {model}: these names can be on two backends \
-             until all proxies have reloaded the same file"
-        ),
         since: Some(tier.now.saturating_sub(aliases.age.min(usual.age))),
-        ..Symptom::new(
-            Place::Proxy(name),
-            Answer::AtRisk,
-            Cause::ProxyWarning,
-            "{}",
-            "homing reload",
-        )
+        ..Symptom::new(Place::Proxy(name), findings::aliases_differ(model))
     })
     .collect()
 }

@@ -2,16 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::document::{Answer, Cause};
+use super::document::Answer;
 use super::evidence::{BackendEvidence, BackendUse, CheckResult, TierEvidence};
 use super::lost_users::Rejections;
-use super::symptom::{BACKENDS, HEALTH, Place, Symptom};
+use super::symptom::{Place, Symptom};
+use homing_core::findings;
 use homing_core::rejected_logins::FEWEST_FAILING;
 use homing_wire::identity::BackendId;
 use homing_wire::outcomes::{Fault, OutcomeRow, RejectedLogin, UserOutcome, WINDOW};
 use homing_wire::words::first_few;
-
-const CHECKS_FAIL: &str = "health checks fail at {}";
 
 /// What one proxy knows of one backend.
 struct View<'a> {
@@ -77,13 +76,8 @@ fn first_failed_probes<'a>(views: &[View<'a>]) -> Option<Symptom<'a>> {
         .iter()
         .filter(|view| view.backend.check == CheckResult::BeginsToFail);
     (backend.usage == BackendUse::InUse && 2 * failing.count() > views.len()).then(|| {
-        Symptom::new(
-            Place::Backend(backend.id),
-            Answer::AtRisk,
-            Cause::ChecksFail,
-            CHECKS_FAIL,
-            HEALTH,
-        )
+        let statement = findings::checks_fail("").at_most(Answer::AtRisk);
+        Symptom::new(Place::Backend(backend.id), statement)
     })
 }
 
@@ -165,16 +159,10 @@ impl<'a> View<'a> {
             Answer::No
         };
         let symptom = if *is_full {
-            Symptom {
-                detail: "raise process_limit of the service that Dovecot's log names, unless the mount hangs".to_owned(),
-                ..Symptom::new(
-                    place,
-                    answer.max(Answer::Partly),
-                    Cause::BackendFull,
-                    "new logins get no greeting or no session from {}",
-                    HEALTH,
-                )
-            }
+            Symptom::new(
+                place,
+                findings::backend_full().at_most(answer.max(Answer::Partly)),
+            )
         } else if is_local {
             Symptom {
                 detail: format!("{id}: {why}"),
@@ -186,21 +174,19 @@ impl<'a> View<'a> {
                 )
             }
         } else {
-            let fenced_for = fenced_for(all);
-            let template = match self.backend.usage {
-                _ if fenced_for.is_some() => "Homing has fenced and taken {} out of service",
-                BackendUse::FailedOver => "health checks have taken {} out of service",
-                BackendUse::InUse | BackendUse::Unused => CHECKS_FAIL,
+            let statement = match (fenced_for(all), self.backend.usage) {
+                (Some(error), _) => findings::backend_fenced(error),
+                (None, BackendUse::FailedOver) => findings::backend_failed_over(why),
+                (None, BackendUse::InUse | BackendUse::Unused) => findings::checks_fail(why),
             };
             Symptom {
-                detail: fenced_for.unwrap_or(why).clone(),
                 voids_logins,
                 stranded: if answer == Answer::No {
                     self.backend.users
                 } else {
                     0
                 },
-                ..Symptom::new(place, answer, Cause::ChecksFail, template, HEALTH)
+                ..Symptom::new(place, statement.at_most(answer))
             }
         };
         Some(Symptom {
@@ -219,16 +205,9 @@ fn closed_tags(tier: &TierEvidence) -> Option<Symptom<'_>> {
     } else {
         Answer::Partly
     };
-    (!tags.is_empty()).then(|| Symptom {
-        detail: first_few(&Vec::from_iter(named.map(|tag| format!("tag {tag}"))), ", "),
-        ..Symptom::new(
-            Place::Tier,
-            answer,
-            Cause::NoBackend,
-            "no backend accepts new users",
-            BACKENDS,
-        )
-    })
+    let named = first_few(&Vec::from_iter(named.map(|tag| format!("tag {tag}"))), ", ");
+    (!tags.is_empty())
+        .then(|| Symptom::new(Place::Tier, findings::no_backend(named).at_most(answer)))
 }
 
 /// The lists differ during a rollout, so a backend counts only if every proxy has dropped it.
@@ -241,21 +220,9 @@ fn unlisted_backends(tier: &TierEvidence) -> Option<Symptom<'_>> {
         .iter()
         .map(|(_, evidence)| BTreeSet::from_iter(&evidence.watched.unlisted_backends));
     let unlisted = Vec::from_iter(lists.reduce(|common, list| &common & &list)?);
-    let command = format!("homing backend show {}", unlisted.first()?);
-    let template = "the ring has a backend that is not configured";
-    Some(Symptom {
-        detail: format!(
-            "{}; add it to the configuration, or drain and remove it",
-            first_few(&unlisted, ", ")
-        ),
-        ..Symptom::new(
-            Place::Tier,
-            Answer::AtRisk,
-            Cause::BackendUnlisted,
-            template,
-            &command,
-        )
-    })
+    let first = unlisted.first()?;
+    let statement = findings::backend_unlisted(first_few(&unlisted, ", "), first);
+    Some(Symptom::new(Place::Tier, statement))
 }
 
 fn missing_backends(tier: &TierEvidence) -> Option<Symptom<'_>> {
@@ -263,21 +230,9 @@ fn missing_backends(tier: &TierEvidence) -> Option<Symptom<'_>> {
         .members()
         .flat_map(|(_, evidence)| &evidence.watched.missing_backends);
     let missing = Vec::from_iter(BTreeSet::from_iter(missing));
-    let command = format!("homing backend add {}", missing.first()?);
-    let template = "the ring lacks a configured backend";
-    Some(Symptom {
-        detail: format!(
-            "{}; add it, or take it out of the configuration file and reload",
-            first_few(&missing, ", ")
-        ),
-        ..Symptom::new(
-            Place::Tier,
-            Answer::AtRisk,
-            Cause::BackendMissing,
-            template,
-            &command,
-        )
-    })
+    let first = missing.first()?;
+    let statement = findings::backend_missing(first_few(&missing, ", "), first);
+    Some(Symptom::new(Place::Tier, statement))
 }
 
 fn retagged_backends(tier: &TierEvidence) -> Option<Symptom<'_>> {
@@ -285,17 +240,8 @@ fn retagged_backends(tier: &TierEvidence) -> Option<Symptom<'_>> {
         .members()
         .flat_map(|(_, evidence)| &evidence.watched.retagged_backends)
         .min()?;
-    let template = "a backend has another tag in the ring than in the configuration";
-    Some(Symptom {
-        detail: format!(
-            "correct the configuration, or drain and remove it, and run `homing backend add {arguments}`"
-        ),
-        ..Symptom::new(
-            Place::Tier,
-            Answer::AtRisk,
-            Cause::BackendMissing,
-            template,
-            "homing backend list",
-        )
-    })
+    Some(Symptom::new(
+        Place::Tier,
+        findings::backend_retagged(arguments),
+    ))
 }

@@ -1,9 +1,10 @@
 //! The rules for certificates.
 
-use super::document::{Answer, Cause};
+use super::document::Answer;
 use super::evidence::TierEvidence;
-use super::symptom::{CERTIFICATES, Place, Symptom};
+use super::symptom::{Place, Symptom};
 use super::watched::{CertificateUse, WatchedCertificate};
+use homing_core::findings;
 use homing_wire::words::Utc;
 
 impl WatchedCertificate {
@@ -61,26 +62,17 @@ fn symptom<'a>(
         CertificateUse::Backend { backend, .. } => Place::Backend(*backend),
         _ => Place::Proxy(proxy),
     };
-    let (cause, template) = match is_invalid {
-        true => (Cause::CertificateInvalid, "a certificate of {} is invalid"),
-        false => (
-            Cause::CertificateExpires,
-            "a certificate of {} must be renewed",
-        ),
+    let mut statement = match defect {
+        _ if *expires < now => findings::certificate_expired(name, Utc(*expires)),
+        Some(defect) => findings::certificate_invalid(name, defect),
+        None => findings::certificate_expires(name, Utc(*expires)),
     };
-    let detail = match defect {
-        _ if *expires < now => format!("{name} expired on {}", Utc(*expires)),
-        Some(defect) => format!("{name}: {defect}"),
-        None => format!("{name} expires on {}", Utc(*expires)),
-    };
-    let next_command = match used_for {
-        // The list of certificates lacks files that cannot be loaded.
-        CertificateUse::Customer if defect.is_some() => "homing check",
-        _ => CERTIFICATES,
-    };
+    // The list of certificates lacks files that cannot be loaded.
+    if *used_for == CertificateUse::Customer && defect.is_some() {
+        "homing check".clone_into(&mut statement.next_command);
+    }
     Some(Symptom {
-        detail,
         since: (*expires < now).then_some(*expires),
-        ..Symptom::new(place, answer, cause, template, next_command)
+        ..Symptom::new(place, statement.at_most(answer))
     })
 }

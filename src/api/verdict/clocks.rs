@@ -3,9 +3,9 @@
 //! The ring's own measurements would not do here. They are of the clock for stamps, which still differs for hours after
 //! the operator has corrected the system's.
 
-use super::document::{Answer, Cause};
 use super::evidence::TierEvidence;
 use super::symptom::{Place, Symptom};
+use homing_core::findings;
 use homing_wire::words::rough_duration;
 
 /// Clocks that differ by fewer seconds agree. The answers to one query are up to 3 s apart.
@@ -33,16 +33,8 @@ pub(super) fn symptoms(tier: &TierEvidence) -> Vec<Symptom<'_>> {
             "behind"
         };
         let difference = rough_duration(date.abs_diff(other_date));
-        found.push(Symptom {
-            detail: format!("its clock is {difference} {side} that of proxy {other}: check NTP"),
-            ..Symptom::new(
-                Place::Proxy(name),
-                Answer::AtRisk,
-                Cause::ProxyWarning,
-                "{}",
-                "chronyc tracking",
-            )
-        });
+        let statement = findings::clocks_differ(difference, side, other);
+        found.push(Symptom::new(Place::Proxy(name), statement));
     }
     found
 }

@@ -10,7 +10,7 @@ use super::silence::Pause;
 use super::unchecked::Unchecked;
 use super::watched::Watched;
 use crate::ring_report::{MAX_ROW_BYTES, fitting};
-use homing_core::availability::Objection;
+use homing_core::findings::Statement;
 use homing_wire::health::RecoveryException;
 use homing_wire::identity::BackendId;
 use homing_wire::outcomes::{
@@ -140,7 +140,7 @@ impl BackendEvidence {
     }
 }
 
-/// A fault that a proxy finds by itself.
+/// A fault that a proxy finds by itself. The reader looks nothing up, so it passes on a code that it does not know.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProxyWarning {
     /// What the fault means for the clients of this proxy.
@@ -148,10 +148,32 @@ pub struct ProxyWarning {
     /// The kind of fault. `None`: [`Cause::ProxyWarning`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<Cause>,
+    /// The code of the finding. 1.4.0 sends none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub code: Option<String>,
     /// The fault in words.
     pub text: String,
     /// The command that tells more.
     pub next_command: String,
+}
+
+impl ProxyWarning {
+    /// The warning for an objection. `None`: that is a note, which stays at its proxy and costs the ring nothing.
+    pub fn of(objection: Statement) -> Option<ProxyWarning> {
+        (!objection.cause.is_note()).then(|| objection.into())
+    }
+}
+
+impl From<Statement> for ProxyWarning {
+    fn from(statement: Statement) -> ProxyWarning {
+        ProxyWarning {
+            answer: statement.answer,
+            cause: Some(statement.cause).filter(|cause| *cause != Cause::ProxyWarning),
+            code: Some(statement.code.to_owned()),
+            text: statement.text,
+            next_command: statement.next_command,
+        }
+    }
 }
 
 /// One proxy's answer to [`ShowVerdict`](super::ShowVerdict). A field that another release lacks is empty.
@@ -195,7 +217,7 @@ pub struct ProxyEvidence {
     pub proven_services: Vec<(BackendId, String)>,
     /// Faults that keep clients from being served before they are counted, each with its duration in seconds.
     pub rejections: Vec<(Fault, u64)>,
-    /// The users with [`Fault::Ring`] wait for moves, and not for the ring.
+    /// The users with [`Fault::Ring`] wait for moves, and not for the ring. 1.4.0 could not read another [`Fault`].
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub waits_for_moves: bool,
     /// All backends of the ring.
@@ -317,7 +339,7 @@ pub struct TierEvidence {
     /// A neighbour in the ring reads no queries, as with Dovecot's director.
     pub has_deaf_neighbour: bool,
     /// The objections of the proxy that judges.
-    pub objections: Vec<Objection>,
+    pub objections: Vec<Statement>,
     /// Seconds since 1970.
     pub now: u64,
 }

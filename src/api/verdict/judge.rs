@@ -8,8 +8,8 @@ use super::evidence::TierEvidence;
 use super::outcomes::{FAILING_PER_SERVED, is_delivery, users_with};
 use super::symptom::{Place, Symptom};
 use super::{
-    aliases, backends, certificates, clocks, lost_users, moves, objections, outcomes, proxies,
-    recovery, text, tls_checks, unchecked,
+    aliases, backends, certificates, clocks, lost_users, notes, outcomes, proxies, recovery, text,
+    tls_checks, unchecked, waits,
 };
 use homing_wire::outcomes::{HOLD, UserOutcome, UserSample};
 
@@ -38,8 +38,7 @@ pub fn judge(tier: &TierEvidence, previous: Option<&Verdict>) -> Option<Verdict>
     symptoms.extend(recovery::symptoms(tier));
     symptoms.extend(aliases::symptoms(tier));
     symptoms.extend(clocks::symptoms(tier));
-    objections::blame_promotion(&mut symptoms);
-    moves::blame_backends(&mut symptoms, tier);
+    waits::blame(&mut symptoms, tier);
     let worst = if is_total_outage(&symptoms, tier) {
         Answer::No
     } else {
@@ -56,7 +55,7 @@ pub fn judge(tier: &TierEvidence, previous: Option<&Verdict>) -> Option<Verdict>
             .chain(previous.and_then(|verdict| start_at_backends(finding, verdict)))
             .min();
     }
-    findings.extend(objections::notes(&tier.objections, &findings));
+    findings.extend(notes::notes(&tier.objections, &findings));
     let answer = findings
         .first()
         .map_or(Answer::Yes, |finding| finding.answer);
@@ -134,6 +133,8 @@ fn is_total_outage(symptoms: &[Symptom<'_>], tier: &TierEvidence) -> bool {
 }
 
 /// One finding for the symptoms that read alike, the worst first. None is worse than `worst`.
+///
+/// Codes are not compared, so that a warning of 1.4.0 joins the same one of this release.
 fn findings(symptoms: &[Symptom<'_>], worst: Answer) -> Vec<Finding> {
     let mut alike = BTreeMap::<_, Vec<_>>::new();
     for symptom in symptoms {
@@ -154,7 +155,7 @@ fn findings(symptoms: &[Symptom<'_>], worst: Answer) -> Vec<Finding> {
             (is_specific || is_unproven).then_some(&symptom.detail)
         };
         alike
-            .entry((symptom.cause, kind, symptom.template, subject))
+            .entry((symptom.cause, kind, symptom.heading, subject))
             .or_default()
             .push(symptom);
     }
@@ -175,9 +176,10 @@ fn finding(symptoms: &[&Symptom<'_>], worst: Answer) -> Option<Finding> {
     Some(Finding {
         answer: leading.answer.min(worst),
         cause: leading.cause,
+        code: leading.code.to_owned(),
         affected_users: affected_users(symptoms),
         since: symptoms.iter().filter_map(|symptom| symptom.since).min(),
-        text: text::sentence(leading.template, &culprits, symptoms),
+        text: text::sentence(leading.heading, &culprits, symptoms),
         next_command: leading.next_command.clone(),
         culprits,
     })
@@ -213,10 +215,9 @@ fn conditions(symptoms: &[Symptom<'_>], kind: CulpritKind, worst: Answer) -> Vec
     }
     let conditions = by_place.values().filter_map(|symptoms| {
         let leading = leading(symptoms)?;
-        let (_, cause) = symptoms
+        let named = symptoms
             .iter()
-            .map(|symptom| (Reverse(symptom.answer.min(worst)), symptom.cause))
-            .min()?;
+            .min_by_key(|symptom| (Reverse(symptom.answer.min(worst)), symptom.cause))?;
         let culprit = leading
             .place
             .culprit()
@@ -224,8 +225,9 @@ fn conditions(symptoms: &[Symptom<'_>], kind: CulpritKind, worst: Answer) -> Vec
         Some(Condition {
             name: culprit.name,
             answer: leading.answer,
-            cause,
-            label: cause.label().to_owned(),
+            cause: named.cause,
+            code: named.code.to_owned(),
+            label: named.cause.label().to_owned(),
             affected_users: affected_users(symptoms),
         })
     });

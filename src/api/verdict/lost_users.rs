@@ -3,10 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::document::{Answer, Cause};
 use super::evidence::TierEvidence;
 use super::silence::Silences;
 use super::symptom::{Place, Symptom};
+use homing_core::findings;
 use homing_core::rejected_logins::FEWEST_REJECTED;
 use homing_wire::identity::BackendId;
 use homing_wire::outcomes::{QUIET, RejectedLogin, UserSample, WINDOW};
@@ -27,11 +27,9 @@ pub(super) fn rejections(tier: &TierEvidence) -> Rejections<'_> {
     let of_deliveries =
         |login: &RejectedLogin| silences.of_deliveries(Place::Backend(login.backend));
     let counts = |login: &RejectedLogin, silence: u64| {
-        // Older releases report their logins only in the outcomes.
-        let is_new_failure = login.rejected_for_ms / 1000 <= of_logins(login)
-            && last_logins
-                .get(&login.backend)
-                .is_none_or(|age| login.rejected_for_ms <= *age);
+        let is_new_failure = last_logins
+            .get(&login.backend)
+            .is_none_or(|age| login.rejected_for_ms <= *age);
         is_new_failure
             && silence >= QUIET
             && login.age <= silence
@@ -99,38 +97,23 @@ fn symptom<'a>(logins: &[&RejectedLogin], tier: &TierEvidence) -> Option<Symptom
     if counted.len() < FEWEST_REJECTED || logins.iter().all(|login| login.age >= WINDOW) {
         return None;
     }
-    let at_limit = counted.iter().filter(|login| login.is_at_limit);
-    let (cause, template, detail) = if 2 * at_limit.count() > counted.len() {
-        (
-            Cause::SessionLimit,
-            "known users are at their session limit, and nobody is served, at {}",
-            "check whether its mount hangs, before you raise mail_max_userip_connections",
-        )
-    } else {
-        (
-            Cause::LoginsRejected,
-            "known users are rejected, and nobody is served, at {}",
-            "check the passdb and the userdb",
-        )
-    };
     let ages = counted.iter().map(|login| (login.user, login.age));
     let oldest = logins.iter().max_by_key(|login| login.age)?;
     let id = oldest.backend;
+    let at_limit = counted.iter().filter(|login| login.is_at_limit);
+    let statement = if 2 * at_limit.count() > counted.len() {
+        findings::session_limit(id)
+    } else {
+        findings::logins_rejected(id)
+    };
     let mut backends = tier.members().flat_map(|(_, proxy)| &proxy.backends);
     Some(Symptom {
-        detail: detail.to_owned(),
         failing: UserSample::new(u32::MAX, ages.collect()),
         stranded: backends
             .find(|backend| backend.id == id)
             .map_or(0, |backend| backend.users),
         since: Some(tier.now.saturating_sub(oldest.age)),
-        ..Symptom::new(
-            Place::Backend(id),
-            Answer::No,
-            cause,
-            template,
-            &format!("homing backend show {id}"),
-        )
+        ..Symptom::new(Place::Backend(id), statement)
     })
 }
 

@@ -1,7 +1,8 @@
 //! Whether the users of the whole tier can log in and get their mail.
 //!
 //! Each proxy answers a query with its [`ProxyEvidence`], and [`judge()`] makes one [`Verdict`] of all answers. The
-//! verdict is for people and their alerts. No failover and no readiness depends on it.
+//! verdict is for people and their alerts. No failover and no readiness depends on it. The rules here decide when a
+//! finding applies, and [`homing_core::findings`] has its words.
 //!
 //! | module | what it is about |
 //! |---|---|
@@ -11,8 +12,8 @@
 //! | `unchecked` | the rule for backends that nothing checks behind Dovecot's login processes |
 //! | `listeners` | the rules for connections that name no user |
 //! | `delayed_addresses` | the note for an address at which many right passwords wait |
-//! | `objections` | what a proxy finds wrong with its own state |
-//! | `moves` | whether users wait for their moves or for the ring |
+//! | `notes` | the notes of the proxy that judges |
+//! | `waits` | what users really wait for, when they wait for the ring |
 //! | `setup` | accepted settings that have no effect |
 //! | `recovery` | why health leaves a backend as it is |
 //! | `symptom` | what a rule finds at one backend or proxy |
@@ -30,8 +31,7 @@ mod evidence;
 mod judge;
 mod listeners;
 mod lost_users;
-mod moves;
-mod objections;
+mod notes;
 mod outcomes;
 mod proxies;
 mod recovery;
@@ -42,6 +42,7 @@ mod text;
 mod tls_checks;
 mod unchecked;
 mod unproven;
+mod waits;
 mod watched;
 
 pub use checked_backend::CheckedBackend;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::document::{Answer, Cause, Verdict};
 use super::evidence::TierEvidence;
 use super::silence::{self, Pause, Silences, awaits_success};
-use super::symptom::{Place, Symptom};
+use super::symptom::{Place, Symptom, statement_of};
 use super::unproven::{SignsOfLife, is_independent_of_name};
 use homing_mail::routed::RoutedProtocol;
 use homing_wire::identity::BackendId;
@@ -159,7 +159,8 @@ pub(super) fn symptoms<'a>(
         }
     }
     for (fault, symptoms) in lone_users {
-        let alike = found.iter().filter(|symptom| symptom.cause == fault.into());
+        let cause = statement_of(fault, Place::Tier).cause;
+        let alike = found.iter().filter(|symptom| symptom.cause == cause);
         if are_a_fault_together(alike.chain(&symptoms), tier) {
             found.extend(symptoms);
         } else {

@@ -1,9 +1,10 @@
 //! The rules for the proxies and their ring.
 
-use super::document::{Answer, Cause, UnknownProxy};
+use super::document::{Answer, UnknownProxy};
 use super::evidence::{ProxyEvidence, Standing, TierEvidence};
-use super::symptom::{PROXIES, Place, Symptom};
+use super::symptom::{Place, Symptom};
 use crate::ring_report::NoAnswer;
+use homing_core::findings;
 use homing_wire::outcomes::Fault;
 
 /// The largest ring in which each proxy is a neighbour of all others.
@@ -21,13 +22,7 @@ pub(super) fn symptoms(tier: &TierEvidence) -> Vec<Symptom<'_>> {
     }
     found.extend(tier.silent().map(|(proxy, since)| Symptom {
         since: Some(since),
-        ..Symptom::new(
-            Place::Proxy(proxy),
-            Answer::AtRisk,
-            Cause::ProxySilent,
-            "nothing is heard from {}",
-            PROXIES,
-        )
+        ..Symptom::new(Place::Proxy(proxy), findings::proxy_silent())
     }));
     found
 }
@@ -43,7 +38,6 @@ pub(super) fn unresponsive<'a>(
     if tier.has_deaf_neighbour && tier.proxies.len() + tier.unknown.len() > ALL_NEIGHBOURS {
         return Vec::new();
     }
-    let template = "queries get no answer from {}";
     let stuck = tier.unknown.iter().filter(|(unknown, unheard_since)| {
         unknown.reason != NoAnswer::Unsupported
             && unheard_since.is_none()
@@ -51,13 +45,7 @@ pub(super) fn unresponsive<'a>(
     });
     stuck
         .map(|(unknown, _)| {
-            Symptom::new(
-                Place::Proxy(&unknown.proxy),
-                Answer::AtRisk,
-                Cause::ProxySilent,
-                template,
-                PROXIES,
-            )
+            Symptom::new(Place::Proxy(&unknown.proxy), findings::proxy_unresponsive())
         })
         .collect()
 }
@@ -70,59 +58,19 @@ fn standing<'a>(
 ) -> Option<Symptom<'a>> {
     let is_last = tier.accepting() == 0;
     let answer = if is_last { Answer::No } else { Answer::AtRisk };
-    match evidence.standing {
-        Standing::Fenced => Some(Symptom {
-            detail: match is_last && tier.silent().next().is_some() {
-                true => "the silent proxies are dead, or serve beyond a partition: ask one of them"
-                    .to_owned(),
-                false => String::new(),
-            },
-            since: None,
-            ..Symptom::of_fault(place, answer, Fault::Fenced, tier.now)
-        }),
-        Standing::Starting if !is_last => None,
-        Standing::Starting | Standing::Outside => {
-            let template = "the ring is not complete at {}";
-            Some(Symptom::new(
-                place,
-                answer,
-                Cause::RingStalled,
-                template,
-                PROXIES,
-            ))
+    let statement = match evidence.standing {
+        Standing::Fenced if is_last && tier.silent().next().is_some() => {
+            findings::fenced_beside_silent()
         }
-        Standing::Draining if is_last && evidence.awaits_rules => {
-            let template = "no proxy accepts clients, and other placement rules hold back {}";
-            Some(Symptom::new(
-                place,
-                answer,
-                Cause::NoProxy,
-                template,
-                "homing config show",
-            ))
-        }
-        Standing::Draining if is_last => {
-            let template = "no proxy accepts clients after the drain of {}";
-            Some(Symptom::new(
-                place,
-                answer,
-                Cause::NoProxy,
-                template,
-                "homing proxy resume",
-            ))
-        }
-        Standing::Serving if is_last => {
-            let template = "only a witness is in service: {}";
-            Some(Symptom::new(
-                place,
-                answer,
-                Cause::NoProxy,
-                template,
-                PROXIES,
-            ))
-        }
-        Standing::Serving | Standing::Draining => None,
-    }
+        Standing::Fenced => findings::proxy_fenced(),
+        Standing::Starting if !is_last => return None,
+        Standing::Starting | Standing::Outside => findings::ring_incomplete(),
+        Standing::Serving | Standing::Draining if !is_last => return None,
+        Standing::Draining if evidence.awaits_rules => findings::all_proxies_wait(),
+        Standing::Draining => findings::all_proxies_drained(),
+        Standing::Serving => findings::only_witness(),
+    };
+    Some(Symptom::new(place, statement.at_most(answer)))
 }
 
 /// Whether more proxies have long waited for other placement rules than serve. The few then have the load of all.
@@ -159,19 +107,17 @@ fn own_faults<'a>(
             now.saturating_sub(duration),
         )
     });
-    let warnings = evidence.warnings.iter().map(move |warning| Symptom {
-        detail: warning.text.clone(),
-        ..Symptom::new(
-            place,
-            warning.answer.min(worst),
-            warning.cause.unwrap_or(Cause::ProxyWarning),
-            if is_missed && warning.answer == Answer::No {
-                "more proxies wait than serve: {}"
-            } else {
-                "{}"
-            },
-            &warning.next_command,
-        )
+    let warnings = evidence.warnings.iter().map(move |warning| {
+        let mut symptom = if is_missed && warning.answer == Answer::No {
+            Symptom::new(
+                place,
+                findings::most_proxies_wait(&warning.text, &warning.next_command),
+            )
+        } else {
+            Symptom::of_warning(place, warning)
+        };
+        symptom.answer = warning.answer.min(worst);
+        symptom
     });
     rejections.chain(warnings)
 }
@@ -183,17 +129,9 @@ fn stale_voters(tier: &TierEvidence) -> Option<Symptom<'_>> {
         .iter()
         .map(|(_, evidence)| evidence.watched.stale_voters.as_ref());
     let steps = advice.next()??;
-    let template = "voters are silent, but still count";
-    advice.all(|other| other == Some(steps)).then(|| Symptom {
-        detail: steps.clone(),
-        ..Symptom::new(
-            Place::Tier,
-            Answer::AtRisk,
-            Cause::StaleVoters,
-            template,
-            PROXIES,
-        )
-    })
+    advice
+        .all(|other| other == Some(steps))
+        .then(|| Symptom::new(Place::Tier, findings::stale_voters(steps)))
 }
 
 /// Whether the loss of one more proxy would stop the tier. A site with one proxy for its clients has chosen that.
@@ -214,23 +152,13 @@ fn redundancy(tier: &TierEvidence) -> Option<Symptom<'_>> {
         .proxies
         .iter()
         .any(|(_, evidence)| evidence.has_fencing);
-    let detail = match tier.accepting() {
+    let statement = match tier.accepting() {
         0 => return None,
-        1 if all - witnesses > 1 && starting == 0 => "only one accepts clients".to_owned(),
+        1 if all - witnesses > 1 && starting == 0 => findings::last_proxy(),
         _ if has_fencing && all > 1 && 2 * (voters - 1) <= all => {
-            format!("{voters} of {all} are in the ring, and fencing needs a majority")
+            findings::bare_majority(voters, all)
         }
         _ => return None,
     };
-    let template = "the loss of one more proxy would stop the tier";
-    Some(Symptom {
-        detail,
-        ..Symptom::new(
-            Place::Tier,
-            Answer::AtRisk,
-            Cause::NoRedundancy,
-            template,
-            PROXIES,
-        )
-    })
+    Some(Symptom::new(Place::Tier, statement))
 }

@@ -131,5 +131,6 @@ pub(super) fn awaits_success(row: &OutcomeRow, reporter: &ProxyEvidence) -> bool
         Fault::BackendTls | Fault::NoBackend | Fault::Ring | Fault::Fenced => false,
         // These end with the load.
         Fault::Slow | Fault::Limit => false,
+        Fault::Unknown => false,
     })
 }

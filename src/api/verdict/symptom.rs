@@ -1,14 +1,10 @@
 //! One fault at one backend or proxy: what the rules find, before it is merged into findings.
 
 use super::document::{Answer, Cause, Culprit, CulpritKind};
+use super::evidence::ProxyWarning;
+use homing_core::findings::{self, Statement};
 use homing_wire::identity::BackendId;
 use homing_wire::outcomes::{Fault, UserSample};
-
-pub(super) const PROXIES: &str = "homing proxy list";
-pub(super) const BACKENDS: &str = "homing backend list";
-pub(super) const HEALTH: &str = "homing backend health";
-pub(super) const CERTIFICATES: &str = "homing proxy certificates";
-pub(super) const FAILURES: &str = "homing user failures";
 
 /// Where a fault is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,9 +31,10 @@ pub(super) struct Symptom<'a> {
     /// The answer for this place alone: `No` if nobody can log in here.
     pub answer: Answer,
     pub cause: Cause,
-    /// The sentence, with `{}` for the culprits. Symptoms with the same one become one finding.
-    pub template: &'static str,
-    /// Text that follows the sentence. Empty: none.
+    pub code: &'a str,
+    /// The first words, with `{}` for the culprits. Symptoms with the same ones become one finding.
+    pub heading: &'static str,
+    /// Text that follows the heading. A rule may put an example here. Empty: none.
     pub detail: String,
     /// The protocol whose users were seen to fail.
     pub protocol: Option<&'a str>,
@@ -52,78 +49,75 @@ pub(super) struct Symptom<'a> {
 }
 
 impl<'a> Symptom<'a> {
-    /// A symptom without users, time and detail.
-    pub fn new(
-        place: Place<'a>,
-        answer: Answer,
-        cause: Cause,
-        template: &'static str,
-        next_command: &str,
-    ) -> Symptom<'a> {
+    /// A symptom without users and time.
+    pub fn new(place: Place<'a>, statement: Statement) -> Symptom<'a> {
         Symptom {
             place,
-            answer,
-            cause,
-            template,
-            detail: String::new(),
+            answer: statement.answer,
+            cause: statement.cause,
+            code: statement.code,
+            heading: statement.heading,
+            detail: statement.text,
             protocol: None,
             failing: UserSample::default(),
             stranded: 0,
             voids_logins: false,
             since: None,
-            next_command: next_command.to_owned(),
+            next_command: statement.next_command,
+        }
+    }
+
+    /// The symptom of a warning that the proxy at `place` has sent.
+    pub fn of_warning(place: Place<'a>, warning: &'a ProxyWarning) -> Symptom<'a> {
+        let cause = warning.cause.unwrap_or(Cause::ProxyWarning);
+        let mut statement = Statement::new(
+            cause.word(),
+            cause,
+            warning.answer,
+            warning.next_command.clone(),
+        );
+        statement.text.clone_from(&warning.text);
+        Symptom {
+            code: warning.code.as_deref().unwrap_or(statement.code),
+            ..Symptom::new(place, statement)
         }
     }
 
     /// The symptom of a `fault` that clients have met `since` then.
     pub fn of_fault(place: Place<'a>, answer: Answer, fault: Fault, since: u64) -> Symptom<'a> {
-        let is_proxy = matches!(place, Place::Proxy(_));
-        let (template, command) = match fault {
-            Fault::BackendTls if is_proxy => ("TLS with backends fails at {}", CERTIFICATES),
-            Fault::BackendTls => ("TLS with {} fails", CERTIFICATES),
-            Fault::BackendUnreachable if is_proxy => ("backends cannot be reached from {}", HEALTH),
-            Fault::BackendUnreachable => ("connections to {} fail or hang", HEALTH),
-            Fault::BackendError => ("logins fail with a temporary error at {}", FAILURES),
-            Fault::Deferred => ("mail is deferred by {}", FAILURES),
-            Fault::Slow => ("logins take over 5 s at {}", FAILURES),
-            Fault::Auth => ("the auth service fails at {}", FAILURES),
-            Fault::UserMap => ("user_map gives no homes at {}", FAILURES),
-            Fault::NoBackend => ("no backend takes the users of {}", BACKENDS),
-            Fault::Ring => ("users wait for the ring at {}", PROXIES),
-            Fault::Fenced => ("fencing has stopped {}", PROXIES),
-            Fault::Limit => ("a limit turns clients away at {}", PROXIES),
-            Fault::Spool => (
-                "mail is deferred because the spool is full or broken at {}",
-                FAILURES,
-            ),
-        };
-        let command = match place {
-            Place::Backend(backend) if fault != Fault::BackendTls => {
-                format!("homing backend show {backend}")
-            }
-            _ => command.to_owned(),
-        };
         Symptom {
             since: Some(since),
-            ..Symptom::new(place, answer, fault.into(), template, &command)
+            ..Symptom::new(place, statement_of(fault, place).at_most(answer))
         }
     }
 }
 
-impl From<Fault> for Cause {
-    fn from(fault: Fault) -> Cause {
-        match fault {
-            Fault::BackendTls => Cause::BackendTls,
-            Fault::BackendUnreachable => Cause::BackendUnreachable,
-            Fault::BackendError => Cause::LoginsFail,
-            Fault::Deferred => Cause::DeliveriesDeferred,
-            Fault::Slow => Cause::LoginsSlow,
-            Fault::Auth | Fault::UserMap => Cause::AuthFails,
-            Fault::NoBackend => Cause::NoBackend,
-            Fault::Ring => Cause::RingStalled,
-            Fault::Fenced => Cause::ProxyFenced,
-            Fault::Limit => Cause::ProxyFull,
-            Fault::Spool => Cause::SpoolFails,
-        }
+/// The finding of users who have the `fault` at `place`.
+pub(super) fn statement_of(fault: Fault, place: Place<'_>) -> Statement {
+    // Without a backend to show, the failed logins tell most.
+    let of_backend = |state: fn(String) -> Statement| match place {
+        Place::Backend(backend) => state(backend.to_string()),
+        Place::Proxy(_) | Place::Tier => Statement {
+            next_command: "homing user failures".to_owned(),
+            ..state(String::new())
+        },
+    };
+    let is_proxy = matches!(place, Place::Proxy(_));
+    match fault {
+        Fault::BackendTls if is_proxy => findings::proxy_backend_tls(),
+        Fault::BackendTls => findings::backend_tls(),
+        Fault::BackendUnreachable if is_proxy => findings::proxy_backends_unreachable(),
+        Fault::BackendUnreachable => of_backend(findings::backend_unreachable),
+        Fault::BackendError => of_backend(findings::logins_fail),
+        Fault::Deferred => of_backend(findings::deliveries_deferred),
+        Fault::Slow => of_backend(findings::logins_slow),
+        Fault::Auth => findings::auth_fails(),
+        Fault::UserMap => findings::user_map_fails(),
+        Fault::NoBackend => findings::users_without_backend(),
+        Fault::Ring => findings::ring_stalled(),
+        Fault::Fenced => findings::proxy_fenced(),
+        Fault::Limit => findings::proxy_full(),
+        Fault::Spool => findings::spool_fails(),
+        Fault::Unknown => findings::unknown_failures(),
     }
 }

@@ -63,7 +63,7 @@ pub(super) fn summary(
 }
 
 /// The text of a finding. A detail may quote a backend or a certificate, so control characters are replaced.
-pub(super) fn sentence(template: &str, culprits: &[Culprit], symptoms: &[&Symptom<'_>]) -> String {
+pub(super) fn sentence(heading: &str, culprits: &[Culprit], symptoms: &[&Symptom<'_>]) -> String {
     let noun = match (culprits.first().map(|culprit| culprit.kind), culprits.len()) {
         (Some(CulpritKind::Backend), 1) => "backend",
         (Some(CulpritKind::Backend), _) => "backends",
@@ -71,7 +71,7 @@ pub(super) fn sentence(template: &str, culprits: &[Culprit], symptoms: &[&Sympto
         _ => "proxies",
     };
     let names = Vec::from_iter(culprits.iter().map(|culprit| &culprit.name));
-    let mut text = template.replace("{}", &format!("{noun} {}", first_few(&names, ", ")));
+    let mut text = heading.replace("{}", &format!("{noun} {}", first_few(&names, ", ")));
     let protocols = BTreeSet::from_iter(symptoms.iter().filter_map(|symptom| symptom.protocol));
     if !protocols.is_empty() {
         text += &format!(" ({})", Vec::from_iter(protocols).join(", "));

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::document::Answer;
 use super::evidence::{ProxyEvidence, TierEvidence};
 use super::outcomes::is_delivery;
-use super::symptom::{CERTIFICATES, Place, Symptom};
+use super::symptom::{Place, Symptom};
 use super::watched::{CheckedService, FailureKind, TlsCheckFailure};
+use homing_core::findings;
 use homing_wire::outcomes::{Fault, OutcomeRow, UserOutcome};
 
 /// The servers with which TLS fails. A proxy is at fault if most others have no such failure.
@@ -76,7 +77,8 @@ fn symptom<'a>(failure: &TlsCheckFailure, proxy: &'a str, is_local: bool) -> Sym
     };
     Symptom {
         detail,
-        next_command: CERTIFICATES.to_owned(),
+        // The same command shows every failed check of TLS, whatever its fault.
+        next_command: findings::backend_tls().next_command,
         ..Symptom::of_fault(place, answer, fault, *since)
     }
 }

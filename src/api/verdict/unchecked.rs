@@ -5,9 +5,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::document::{Answer, Cause};
 use super::evidence::TierEvidence;
-use super::symptom::{HEALTH, Place, Symptom};
+use super::symptom::{Place, Symptom};
+use homing_core::findings;
 
 /// How a proxy without any health check is set up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,11 +28,7 @@ pub(super) fn symptoms(tier: &TierEvidence) -> Vec<Symptom<'_>> {
     let risk = |name| {
         Symptom::new(
             Place::Proxy(name),
-            Answer::AtRisk,
-            Cause::NoFailover,
-            "there is a health listener but no health check at {}, so a dead backend goes unnoticed there: add a \
-             [[health_check]] table",
-            HEALTH,
+            findings::health_listener_without_check(),
         )
     };
     let mut found = Vec::from_iter(proxies(Unchecked::WithListener).map(|(name, _)| risk(name)));
@@ -40,14 +36,7 @@ pub(super) fn symptoms(tier: &TierEvidence) -> Vec<Symptom<'_>> {
         .members()
         .any(|(_, evidence)| !evidence.checked_protocols.is_empty());
     if found.is_empty() && !has_checks && proxies(Unchecked::WithoutListener).next().is_some() {
-        found.push(Symptom::new(
-            Place::Tier,
-            Answer::Yes,
-            Cause::Note,
-            "the backends have no health check, so Homing does not notice a dead one: keep poolmon, or add a \
-             [[health_check]] table",
-            HEALTH,
-        ));
+        found.push(Symptom::new(Place::Tier, findings::backends_unchecked()));
     }
     found
 }

@@ -1,9 +1,11 @@
 //! What is wrong with a certificate for mail clients, or a CRL. `homing check`, the log and the status use the same
 //! words.
 
+use std::cmp::Reverse;
 use std::fmt;
 
-use super::{CanLogIn, NAMED, Objection, ObjectionKind, RING};
+use super::NAMED;
+use crate::findings::{self, Answer, Statement};
 
 /// What is wrong with a certificate. Dates are written out.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
@@ -106,35 +108,20 @@ impl fmt::Display for CertificateWarning {
     }
 }
 
-/// This proxy's certificate for the ring has expired. Connections that are open go on.
-pub(super) fn of_ring() -> Objection {
-    Objection {
-        kind: ObjectionKind::Transient,
-        everybody: CanLogIn::Partly,
-        text: "certificate of the ring: it has expired, and other proxies reject new connections: renew it"
-            .to_owned(),
-        look: RING,
-    }
-}
-
 /// Names the first few, those that clients refuse before the others.
-pub(super) fn objections(warnings: &[CertificateWarning]) -> Vec<Objection> {
-    let objection = |everybody, text| Objection {
-        kind: ObjectionKind::Note,
-        everybody,
-        text,
-        look: "homing check",
-    };
-    let named = warnings.iter().map(|it| match it.defect.is_refused() {
-        true => objection(CanLogIn::Partly, it.to_string()),
-        false => objection(CanLogIn::Yes, it.to_string()),
-    });
-    let mut all: Vec<Objection> = named.collect();
-    all.sort_by_key(|it| it.everybody);
+pub(super) fn objections(warnings: &[CertificateWarning]) -> Vec<Statement> {
+    let mut all = Vec::from_iter(warnings.iter().map(|warning| {
+        let worst = if warning.defect.is_refused() {
+            Answer::Partly
+        } else {
+            Answer::Yes
+        };
+        findings::certificate_warning(warning).at_most(worst)
+    }));
+    all.sort_by_key(|objection| Reverse(objection.own_answer));
     if all.len() > NAMED {
-        let more = format!("certificate warnings: {} more", all.len() - NAMED);
-        all[NAMED].text = more;
-        all.truncate(NAMED + 1);
+        let more = all.split_off(NAMED);
+        all.push(findings::more_certificate_warnings(more.len()).at_most(more[0].own_answer));
     }
     all
 }

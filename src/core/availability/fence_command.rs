@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::{CanLogIn, HEALTH, Objection, ObjectionKind, names};
+use super::names;
+use crate::findings::{self, Statement};
 use crate::health::{Decision, FenceStatus, Row};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
@@ -27,14 +28,14 @@ impl FenceCommandFacts {
         }
     }
 
-    pub(super) fn objections(&self) -> impl Iterator<Item = Objection> {
+    pub(super) fn objections(&self) -> impl Iterator<Item = Statement> {
         let backends = self.unfenced.iter();
         let backends = backends.map(|(backend, status)| of_backend(*backend, status));
         backends.chain(of_proxies(&self.proxies_without))
     }
 }
 
-fn of_backend(id: BackendId, status: &FenceStatus) -> Objection {
+fn of_backend(id: BackendId, status: &FenceStatus) -> Statement {
     let overrule = format!("`homing backend health overrule {id}`");
     let remedy = if status.is_failure() {
         format!(". Stop the backend by hand, then run {overrule}")
@@ -43,25 +44,10 @@ fn of_backend(id: BackendId, status: &FenceStatus) -> Objection {
     } else {
         String::new()
     };
-    Objection {
-        kind: ObjectionKind::Hazard,
-        everybody: CanLogIn::Partly,
-        text: format!(
-            "the users of backend {id} fail temporarily until it is fenced: {status}{remedy}"
-        ),
-        look: HEALTH,
-    }
+    findings::backend_unfenced(id, format!("{status}{remedy}"))
 }
 
-fn of_proxies(proxies: &[MemberId]) -> Option<Objection> {
+fn of_proxies(proxies: &[MemberId]) -> Option<Statement> {
     let all: Vec<String> = proxies.iter().map(MemberId::to_string).collect();
-    (!all.is_empty()).then(|| Objection {
-        kind: ObjectionKind::Hazard,
-        everybody: CanLogIn::Yes,
-        text: format!(
-            "health_fence_command is missing at {}: set it at all proxies",
-            names(&all)
-        ),
-        look: HEALTH,
-    })
+    (!all.is_empty()).then(|| findings::fence_command_missing(names(&all)))
 }

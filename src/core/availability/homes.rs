@@ -1,23 +1,14 @@
 //! Suspended users, maps that differ, and proxies that cannot take part in a change of homes.
 
-use super::{CanLogIn, NAMED, Objection, ObjectionKind, RING};
+use super::NAMED;
 use crate::Wall;
+use crate::findings::{self, Statement};
 use crate::homes::{HomesState, MapAgreement, MissingRecords, ProxyName};
 use crate::records::RecordKind;
 use crate::renamed::{FormerRecord, RenamedSummary};
 use crate::snapshot::Snapshot;
 use crate::suspension::reason_and_operator;
 use crate::words::rough_duration;
-
-/// The objection, and the line of the log, for home records that no other proxy has confirmed.
-pub(crate) const UNCOMPARED_RECORDS: &str = "home records may be outdated: this proxy has not reached all others since \
-    its start, and they may have later ones. Start the missing proxies, or remove them from the ring";
-const MAPS_DIFFER: &str = "user maps differ: ";
-const HOMES_UNKNOWN: &str = "homes are unknown: ";
-const SUSPENSIONS: &str = "homing user suspend";
-
-/// The command that tells more about user maps.
-const MAPS: &str = "homing user-map";
 
 /// What is known of homes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -89,93 +80,57 @@ impl HomesFacts {
     }
 
     /// A suspension is only a warning: an operator wants it, and a migration makes some for hours.
-    pub(super) fn objections(&self) -> Vec<Objection> {
+    pub(super) fn objections(&self) -> Vec<Statement> {
         let mut all = Vec::new();
-        let mut add = |everybody, text, look| {
-            all.push(Objection {
-                kind: match everybody {
-                    CanLogIn::Yes => ObjectionKind::Note,
-                    CanLogIn::Partly | CanLogIn::No => ObjectionKind::Hazard,
-                },
-                everybody,
-                text,
-                look,
-            })
-        };
-        if let (MapAgreement::Differ(proxy), None) = (self.state.maps, self.state.open_dispute) {
-            let text = format!(
-                "{MAPS_DIFFER}{} has another user_map, and users whose home has changed fail temporarily",
-                ProxyName(proxy)
-            );
-            add(CanLogIn::Partly, text, MAPS);
-        }
         if let Some(dispute) = self.state.open_dispute {
-            let text = format!(
-                "{MAPS_DIFFER}{} had another user_map and has gone, so users whose home may differ fail temporarily. \
-                 Start it, or run `homing user-map --confirm DIGEST` with this proxy's digest if its map is right",
-                ProxyName(dispute.proxy)
-            );
-            add(CanLogIn::Partly, text, MAPS);
+            all.push(findings::user_map_disputed(ProxyName(dispute.proxy)));
+        } else if let MapAgreement::Differ(proxy) = self.state.maps {
+            all.push(findings::user_maps_differ(ProxyName(proxy)));
         }
-        if self.state.awaits_records {
-            let text =
-                format!("{HOMES_UNKNOWN}logins wait until all proxies have the same home records");
-            add(CanLogIn::Partly, text, RING);
-        }
-        match &self.map_fault {
-            Some(MapOutage::AwaitsRecords) => {}
-            Some(MapOutage::NoRecords(why)) => {
-                add(CanLogIn::No, format!("{HOMES_UNKNOWN}{why}"), MAPS)
-            }
-            Some(MapOutage::Socketmap { why, has_cache }) => {
-                let effect = match has_cache {
-                    true => "users without a cached response fail temporarily",
-                    false => "logins and deliveries fail temporarily",
-                };
-                add(
-                    CanLogIn::Partly,
-                    format!("{HOMES_UNKNOWN}{why}: {effect}"),
-                    MAPS,
-                );
-            }
-            Some(MapOutage::UnknownTag { user, why }) => {
-                let text = format!(
-                    "{HOMES_UNKNOWN}{why}. Users with that tag, such as {user}, fail temporarily: \
-                     correct the server's data"
-                );
-                add(CanLogIn::Partly, text, MAPS);
-            }
-            None => {}
-        }
-        for renamed in &self.renamed {
-            match renamed.first.record {
-                FormerRecord::Suspension => add(CanLogIn::Yes, renamed.to_string(), SUSPENSIONS),
-                FormerRecord::Home(_) => add(
-                    CanLogIn::Partly,
-                    format!("{HOMES_UNKNOWN}{renamed}"),
-                    "homing check",
-                ),
-            }
-        }
-        if self.state.has_uncompared_records {
-            add(CanLogIn::Yes, UNCOMPARED_RECORDS.to_owned(), RING);
-        }
-        if let Some(why) = self.state.unsupported {
-            add(CanLogIn::Yes, format!("homes cannot change: {why}"), RING);
-        }
+        all.extend(
+            self.state
+                .awaits_records
+                .then(findings::home_records_awaited),
+        );
+        all.extend(self.map_fault.as_ref().and_then(of_outage));
+        all.extend(
+            self.renamed
+                .iter()
+                .map(|renamed| match renamed.first.record {
+                    FormerRecord::Suspension => findings::suspension_renamed(renamed),
+                    FormerRecord::Home(_) => findings::home_renamed(renamed),
+                }),
+        );
+        all.extend(
+            self.state
+                .has_uncompared_records
+                .then(findings::home_records_uncompared),
+        );
+        all.extend(self.state.unsupported.map(findings::homes_unsupported));
         for (age, user, why) in &self.oldest {
-            let text = format!(
-                "user {user} has been suspended for {}: {why}",
-                rough_duration(*age)
-            );
-            add(CanLogIn::Yes, text, SUSPENSIONS);
+            all.push(findings::user_suspended(user, rough_duration(*age), why));
         }
         if self.suspended > self.oldest.len() {
-            let text = format!("{} users are suspended in all", self.suspended);
-            add(CanLogIn::Yes, text, SUSPENSIONS);
+            all.push(findings::users_suspended(self.suspended));
         }
         all
     }
+}
+
+fn of_outage(outage: &MapOutage) -> Option<Statement> {
+    Some(match outage {
+        MapOutage::AwaitsRecords => return None,
+        MapOutage::NoRecords(why) => findings::home_records_missing(why),
+        MapOutage::Socketmap { why, has_cache } => {
+            let affected = if *has_cache {
+                "users without a cached response"
+            } else {
+                "logins and deliveries"
+            };
+            findings::socketmap_fails(why, affected)
+        }
+        MapOutage::UnknownTag { user, why } => findings::socketmap_unknown_tag(why, user),
+    })
 }
 
 #[cfg(test)]

@@ -1,32 +1,20 @@
 //! Named backends that have no address or change it, and proxies that cannot dial them.
 
-use super::{BACKENDS, CanLogIn, NAMED, Objection, ObjectionKind, RING};
+use super::NAMED;
+use crate::findings::{self, Statement};
 use crate::ring::LocatorEvent;
 use crate::snapshot::{BackendView, Snapshot};
 
 /// What an operator must know about the addresses of named backends.
-pub fn of_locators(snapshot: &Snapshot) -> Vec<Objection> {
+pub fn of_locators(snapshot: &Snapshot) -> Vec<Statement> {
     let locators = &snapshot.locators;
-    let objection = |text: String, look| Objection {
-        kind: ObjectionKind::Hazard,
-        everybody: CanLogIn::Partly,
-        text: format!("named backends: {text}"),
-        look,
-    };
     let dovecot = locators.dovecot().map(LocatorEvent::Dovecot);
-    let dovecot = dovecot.map(|event| objection(event.to_string(), RING));
+    let dovecot = dovecot.map(findings::named_backends_unsupported);
     let is_lost = |backend: &BackendView| backend.locator.is_none() && !backend.shown.down;
-    let lost = names(snapshot, is_lost).map(|names| {
-        let text = format!("no address is known for {names}: logins there fail. Check DNS");
-        objection(text, BACKENDS)
-    });
+    let lost = names(snapshot, is_lost).map(findings::backend_address_unknown);
     let is_changing =
         |backend: &BackendView| backend.locator.is_some() && locators.is_changing(backend.id);
-    let changing = names(snapshot, is_changing).map(|names| {
-        let text =
-            format!("logins at {names} wait until all proxies have confirmed the new address");
-        objection(text, RING)
-    });
+    let changing = names(snapshot, is_changing).map(findings::backend_address_changing);
     [dovecot, lost, changing].into_iter().flatten().collect()
 }
 

@@ -2,18 +2,15 @@
 
 use std::time::Duration;
 
-use super::{CanLogIn, HEALTH, Objection, ObjectionKind, RING};
 use crate::DelayReason;
 use crate::failures::{Reason, Recent, Trouble};
+use crate::findings::{self, Statement};
 use crate::words::counted;
 
 /// A login or a move that waits longer is stalled. An ordinary move takes a second or two.
 pub const LONG_WAIT: Duration = Duration::from_secs(5);
 /// A reason for which nobody has failed to log in for so long is over, in seconds.
 const OVER: u64 = 60;
-
-/// The command that lists failed logins.
-const FAILURES: &str = "homing user failures";
 
 /// Logins that have waited for their user's backend to be decided for more than [`LONG_WAIT`], and still wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,43 +22,32 @@ pub struct WaitingLogins {
 }
 
 impl WaitingLogins {
-    pub(super) fn objection(&self) -> Objection {
-        let (cause, look) = match self.reason {
-            Reason::TimedOut(DelayReason::Killing) => ("the user is being moved", FAILURES),
-            Reason::TimedOut(DelayReason::Home) => ("the user's home is not confirmed", FAILURES),
+    pub(super) fn objection(&self) -> Statement {
+        let (logins, seconds) = (counted(self.count, "login"), LONG_WAIT.as_secs());
+        match self.reason {
+            Reason::TimedOut(DelayReason::Killing) => {
+                findings::logins_wait_for_move(logins, seconds)
+            }
+            Reason::TimedOut(DelayReason::Home) => findings::logins_wait_for_home(logins, seconds),
             Reason::TimedOut(DelayReason::NotSynced | DelayReason::NotHandshaked) => {
-                ("the ring is not synced", RING)
+                findings::logins_wait_for_ring(logins, seconds)
             }
             Reason::Backend(Trouble::Connection) => {
-                ("the user's backend accepts no connections", HEALTH)
+                findings::logins_wait_for_backend(logins, seconds)
             }
-            _ => ("the user's backend is not decided", RING),
-        };
-        let logins = counted(self.count, "login");
-        let seconds = LONG_WAIT.as_secs();
-        Objection {
-            kind: ObjectionKind::Transient,
-            everybody: CanLogIn::Partly,
-            text: format!("{logins} waiting for more than {seconds} s: {cause}"),
-            look,
+            _ => findings::logins_wait_for_placement(logins, seconds),
         }
     }
 }
 
 /// A held move stops the logins of its user, whether or not one has been tried at this proxy.
-pub(super) fn of_overdue_moves(count: usize) -> Option<Objection> {
-    let moves = counted(count, "move");
-    let seconds = LONG_WAIT.as_secs();
-    (count > 0).then(|| Objection { kind: ObjectionKind::Hazard,
-        everybody: CanLogIn::Partly,
-        text: format!("{moves} held for more than {seconds} s: moved users cannot log in until all proxies confirm"),
-        look: RING,
-    })
+pub(super) fn of_overdue_moves(count: usize) -> Option<Statement> {
+    (count > 0).then(|| findings::moves_held(counted(count, "move"), LONG_WAIT.as_secs()))
 }
 
 /// The objection for recent failed logins. `None`: the failures are over, or a client can cause them. Somebody always
 /// mistypes a password.
-pub(super) fn of_failures(recent: &Recent) -> Option<Objection> {
+pub(super) fn of_failures(recent: &Recent) -> Option<Statement> {
     let Recent { reason, count, ago } = *recent;
     if !reason.is_ours() || ago >= OVER {
         return None;
@@ -70,12 +56,11 @@ pub(super) fn of_failures(recent: &Recent) -> Option<Objection> {
         1 => "login or delivery",
         _ => "logins or deliveries",
     };
-    Some(Objection {
-        kind: ObjectionKind::Transient,
-        everybody: CanLogIn::Partly,
-        text: format!("{count} {what} failed, the last {ago} s ago: {reason}"),
-        look: FAILURES,
-    })
+    Some(findings::recent_failures(
+        format!("{count} {what}"),
+        ago,
+        reason,
+    ))
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
-//! What one proxy finds wrong with its own state: the [`Facts`], and an [`Objection`] for each fault.
+//! What one proxy finds wrong with its own state: the [`Facts`], and an *objection* for each fault, which is a
+//! [`Statement`] of the table of [`findings`].
 //!
-//! The only judge for people is `homing_api::verdict`, which takes the objections by their [`ObjectionKind`].
+//! The only judge for people is `homing_api::verdict`, which takes the objections in.
 //! The proxy's own [`Availability`] is for `logins` in JSON, and for the summary that other proxies get.
 
 mod certificate;
@@ -19,6 +20,7 @@ mod tier;
 mod unfenced;
 mod unreachable;
 
+use std::cmp::Reverse;
 use std::fmt;
 
 use crate::ring::{FencingStatus, RulesStatus, VoteObstacle};
@@ -26,16 +28,16 @@ use crate::split::Split;
 
 use crate::Mono;
 use crate::failures::Recent;
+use crate::findings::{self, Answer, Statement};
 pub use certificate::{CertificateDefect, CertificateWarning};
 pub use fence_command::FenceCommandFacts;
-pub(crate) use homes::UNCOMPARED_RECORDS;
 pub use homes::{HomesFacts, MapOutage};
 use homing_wire::ring::MemberId;
 pub use locators::of_locators;
 pub use logins::{LONG_WAIT, WaitingLogins};
 pub use not_accepting::of_full_backends;
 pub use pairs::of_standbys;
-pub use spellings::spelling_warning;
+pub use spellings::of_spellings;
 pub use state_file::StateFault;
 pub use tier::NoQuorum;
 pub use unreachable::UnreachableBackend;
@@ -47,31 +49,6 @@ pub const SILENT: u64 = 3 * Mono::SECOND;
 const AGREED: u64 = 3;
 /// Proxies or certificates that are named; of more only the number is told.
 const NAMED: usize = 3;
-
-/// Whether everybody can log in.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum CanLogIn {
-    /// Nobody can, or no new user.
-    No,
-    /// Some users cannot, or may not.
-    Partly,
-    /// Nothing known keeps any user from logging in.
-    Yes,
-}
-
-impl CanLogIn {
-    /// Every answer.
-    pub const ALL: [CanLogIn; 3] = [CanLogIn::Yes, CanLogIn::Partly, CanLogIn::No];
-
-    /// The answer in one word, for JSON and metrics.
-    pub fn word(self) -> &'static str {
-        match self {
-            CanLogIn::Yes => "yes",
-            CanLogIn::Partly => "partly",
-            CanLogIn::No => "no",
-        }
-    }
-}
 
 /// The backends of a tag.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -135,11 +112,11 @@ pub struct Facts {
     /// Login processes of Dovecot are connected. `homing leave` does not concern their clients.
     pub serves_lookups: bool,
     /// The objections from [`of_standbys`].
-    pub standbys: Vec<Objection>,
+    pub standbys: Vec<Statement>,
     /// The objections from [`of_locators`].
-    pub locators: Vec<Objection>,
+    pub locators: Vec<Statement>,
     /// The objections from [`of_full_backends`].
-    pub full_backends: Vec<Objection>,
+    pub full_backends: Vec<Statement>,
     /// Backends that are not fenced yet.
     pub fence_command: FenceCommandFacts,
     /// Failed backends cannot be taken down.
@@ -170,19 +147,15 @@ pub struct Facts {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Availability {
     /// Whether everybody can log in.
-    pub everybody: CanLogIn,
+    pub everybody: Answer,
     /// The objections, the worst first.
-    pub objections: Vec<Objection>,
+    pub objections: Vec<Statement>,
 }
 
 impl fmt::Display for Availability {
     /// One line: the answer and the worst reason.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self.everybody {
-            CanLogIn::Yes => "Yes",
-            CanLogIn::Partly => "Partly",
-            CanLogIn::No => "No",
-        })?;
+        f.write_str(self.everybody.phrase())?;
         let Some(first) = self.objections.first() else {
             return Ok(());
         };
@@ -195,24 +168,24 @@ impl Facts {
     pub fn availability(&self) -> Availability {
         let mut objections = self.objections();
         // Stable: of what is equally bad the cause is named before what comes of it.
-        objections.sort_by_key(|objection| objection.everybody);
+        objections.sort_by_key(|objection| Reverse(objection.own_answer));
         Availability {
             everybody: objections
                 .first()
-                .map_or(CanLogIn::Yes, |worst| worst.everybody),
+                .map_or(Answer::Yes, |worst| worst.own_answer),
             objections,
         }
     }
 
     /// All objections, each cause before its effects.
-    pub fn objections(&self) -> Vec<Objection> {
+    pub fn objections(&self) -> Vec<Statement> {
         let fencing = self.ring.fencing.as_ref().and_then(of_fencing);
         let ring = split::objections(&self.ring).chain(fencing);
         let ring = ring.chain(of_ring(&self.ring));
         let ring = tier::own_absence(self).into_iter().chain(ring);
         let unreachable = self.unreachable.iter();
         ring.chain(placement::objection(&self.ring.rules))
-            .chain(self.reaches_no_backend.then(tier::isolation))
+            .chain(self.reaches_no_backend.then(findings::proxy_isolated))
             .chain(self.fence_command.objections())
             .chain(self.ring.fencing.as_ref().and_then(unfenced::objection))
             .chain(self.full_backends.iter().cloned())
@@ -221,154 +194,54 @@ impl Facts {
             .chain(of_tags(&self.tags))
             .chain(self.standbys.iter().cloned())
             .chain(certificate::objections(&self.certificates))
-            .chain(self.ring.has_expired_certificate.then(certificate::of_ring))
+            .chain(
+                self.ring
+                    .has_expired_certificate
+                    .then(findings::ring_certificate_expired),
+            )
             .chain(tier::absence_of_others(&self.ring.absent))
-            .chain(self.map_refusal.as_deref().map(of_map_refusal))
+            .chain(self.map_refusal.as_ref().map(findings::user_map_refused))
             .chain(missing(&self.ring))
             .chain(tier::too_old_voters(&self.too_old_voters))
             .chain(self.no_quorum.map(NoQuorum::objection))
-            .chain(self.ring.tunnel.as_deref().map(of_tunnel))
+            .chain(self.ring.tunnel.as_ref().map(findings::link_down))
             .chain(self.homes.objections())
             .chain(logins::of_overdue_moves(self.ring.overdue_moves))
             .chain(self.waiting.iter().map(WaitingLogins::objection))
             .chain(self.failures.iter().filter_map(logins::of_failures))
             .chain(self.state_fault.as_ref().map(StateFault::objection))
-            .chain(spellings::objection(&self.spellings))
+            .chain(of_spellings(&self.spellings))
             .collect()
     }
 }
 
-/// What an objection is to the verdict of the tier.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ObjectionKind {
-    /// A fault that needs repair, and for which the verdict has no rule.
-    Hazard,
-    /// A tag waits for its `promote_command`.
-    Promotion,
-    /// A state that operators should know of, such as planned work.
-    Note,
-    /// What may be over in a moment, such as a failed login. The verdict's rules decide whether it matters.
-    Transient,
-    /// Proxies that this one does not hear.
-    SilentProxies,
-    /// A backend greets no new client.
-    FullBackend,
-    /// User names have two spellings. The report of the tier says so for all proxies.
-    Spellings,
-}
-
-/// A reason why logins fail or may fail.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Objection {
-    /// What the objection is to the verdict.
-    pub kind: ObjectionKind,
-    /// Whether everybody can log in despite this objection.
-    pub everybody: CanLogIn,
-    /// The objection in words.
-    pub text: String,
-    /// The command that tells more.
-    pub look: &'static str,
-}
-
-const RING: &str = "homing proxy list";
-const BACKENDS: &str = "homing status";
-const HEALTH: &str = "homing backend health";
-
-fn of_ring(ring: &Ring) -> Option<Objection> {
-    let (everybody, text) = match ring {
-        Ring { answers: false, .. } => (
-            CanLogIn::Partly,
-            "the proxy's ring thread does not respond: new users may wait".to_owned(),
-        ),
-        Ring {
-            handshaked: false, ..
-        } => (
-            CanLogIn::No,
-            "the proxy is not in its ring yet: logins wait".to_owned(),
-        ),
-        Ring { unsynced, .. } if *unsynced >= AGREED => (
-            CanLogIn::Partly,
-            format!("the proxies have not agreed on the backends for {unsynced} s: new users wait"),
-        ),
-        _ => return None,
-    };
-    Some(Objection {
-        kind: ObjectionKind::Transient,
-        everybody,
-        text,
-        look: RING,
-    })
-}
-
-fn of_fencing(status: &FencingStatus) -> Option<Objection> {
-    let (present, all) = (status.present, status.proxies);
-    let (everybody, text) = match (status.lease_secs, status.awaited.first()) {
-        (0, _) => (
-            CanLogIn::No,
-            format!(
-                "the proxy is fenced, with {present} of {all} proxies in its ring: logins are rejected"
-            ),
-        ),
-        (_, Some(id)) => (
-            CanLogIn::Partly,
-            format!(
-                "proxy {id} may still hold a lease: moves wait for it, with {} users",
-                status.held_moves
-            ),
-        ),
-        (seconds, None) if 2 * present <= all => (
-            CanLogIn::Partly,
-            format!("the proxy reaches no majority: it is fenced in {seconds} s"),
-        ),
-        _ => return None,
-    };
-    Some(Objection {
-        kind: ObjectionKind::Transient,
-        everybody,
-        text,
-        look: RING,
-    })
-}
-
-fn of_map_refusal(why: &str) -> Objection {
-    Objection {
-        kind: ObjectionKind::Hazard,
-        everybody: CanLogIn::Partly,
-        text: format!("the old user map is in force: {why}"),
-        look: "homing user-map",
-    }
-}
-
-fn of_tunnel(neighbour: &str) -> Objection {
-    Objection {
-        kind: ObjectionKind::Hazard,
-        everybody: CanLogIn::Partly,
-        text: format!(
-            "the link to proxy {neighbour} is down: the ring goes through the other proxies"
-        ),
-        look: RING,
-    }
-}
-
-fn missing(ring: &Ring) -> Option<Objection> {
-    let (all, missing) = (ring.proxies as usize, ring.missing.len());
-    if missing == 0 {
-        return None;
-    }
-    let names = names(&ring.missing);
-    let are = if missing == 1 { "is" } else { "are" };
-    let heard = all.saturating_sub(missing);
-    let alone = if heard == 1 {
-        "this proxy is alone, "
+fn of_ring(ring: &Ring) -> Option<Statement> {
+    if !ring.answers {
+        Some(findings::ring_thread_hangs())
+    } else if !ring.handshaked {
+        Some(findings::ring_not_joined())
     } else {
-        ""
+        (ring.unsynced >= AGREED).then(|| findings::ring_not_synced(ring.unsynced))
+    }
+}
+
+fn of_fencing(status: &FencingStatus) -> Option<Statement> {
+    let (present, all) = (status.present, status.proxies);
+    match (status.lease_secs, status.awaited.first()) {
+        (0, _) => Some(findings::lease_expired(present, all)),
+        (_, Some(proxy)) => Some(findings::lease_awaited(proxy, status.held_moves)),
+        (seconds, None) => (2 * present <= all).then(|| findings::lease_expires(seconds)),
+    }
+}
+
+fn missing(ring: &Ring) -> Option<Statement> {
+    let (all, missing) = (ring.proxies as usize, ring.missing.len());
+    let heard = match all.saturating_sub(missing) {
+        1 => "this proxy is alone, 1".to_owned(),
+        heard => heard.to_string(),
     };
-    Some(Objection {
-        kind: ObjectionKind::SilentProxies,
-        everybody: CanLogIn::Partly,
-        text: format!("{alone}{heard} of {all} proxies heard: {names} {are} silent"),
-        look: RING,
-    })
+    let are = if missing == 1 { "is" } else { "are" };
+    (missing > 0).then(|| findings::proxies_unheard(heard, all, names(&ring.missing), are))
 }
 
 /// The first few, and how many more there are.
@@ -380,68 +253,46 @@ fn names(all: &[String]) -> String {
     }
 }
 
-fn of_tags(tags: &[Tag]) -> Vec<Objection> {
+fn of_tags(tags: &[Tag]) -> Vec<Statement> {
     let in_use = |tag: &&Tag| tag.is_wanted || tag.users > 0;
     let used: Vec<&Tag> = tags.iter().filter(in_use).collect();
     if used.is_empty() {
-        return vec![Objection {
-            kind: ObjectionKind::Transient,
-            everybody: CanLogIn::No,
-            text: "there is no backend with a weight".to_owned(),
-            look: BACKENDS,
-        }];
+        return vec![findings::no_weights()];
     }
-    let worst = match used.iter().all(|tag| tag.passing == 0) {
-        true => CanLogIn::No,
-        false => CanLogIn::Partly,
+    let worst = if used.iter().all(|tag| tag.passing == 0) {
+        Answer::No
+    } else {
+        Answer::Partly
     };
-    let of_tag = |tag: &&Tag| of_tag(tag, worst);
-    used.iter().filter_map(of_tag).collect()
+    let objections = used.into_iter().filter_map(of_tag);
+    objections
+        .map(|objection| objection.at_most(worst))
+        .collect()
 }
 
-/// `worst`: what it means that no backend of the tag is left.
-fn of_tag(tag: &Tag, worst: CanLogIn) -> Option<Objection> {
+fn of_tag(tag: &Tag) -> Option<Statement> {
     let of = match tag.name.as_str() {
         "" => String::new(),
         name => format!(" of tag {name}"),
     };
     let (all, failing) = (tag.backends, tag.taking - tag.passing.min(tag.taking));
-    let (everybody, text, look) = match tag {
-        Tag { taking: 0, .. } => (
-            worst,
-            match all {
-                1 => format!("the only backend{of} accepts no new users"),
-                _ => format!("none of {all} backends{of} accepts new users"),
-            },
-            BACKENDS,
-        ),
-        Tag { passing: 0, .. } => (
-            worst,
-            match failing {
-                1 => format!("the only backend{of} that accepts new users fails its checks"),
-                _ => format!("all {failing} backends{of} that accept new users fail their checks"),
-            },
-            HEALTH,
-        ),
+    Some(match tag {
+        Tag { taking: 0, .. } => findings::tag_closed(match all {
+            1 => format!("the only backend{of} accepts no new users"),
+            _ => format!("none of {all} backends{of} accepts new users"),
+        }),
+        Tag { passing: 0, .. } => findings::tag_fails_checks(match failing {
+            1 => format!("the only backend{of} that accepts new users fails its checks"),
+            _ => format!("all {failing} backends{of} that accept new users fail their checks"),
+        }),
         Tag { stuck: 0, .. } if failing == 0 => return None,
-        Tag { stuck, users, .. } => {
-            let text = match failing {
-                0 => format!("{stuck} of {users} users{of} are at backends that fail their checks"),
-                1 => format!(
-                    "1 of {all} backends{of} fails its checks, with {stuck} of {users} users"
-                ),
-                _ => format!(
-                    "{failing} of {all} backends{of} fail their checks, with {stuck} of {users} users"
-                ),
-            };
-            (CanLogIn::Partly, text, HEALTH)
-        }
-    };
-    Some(Objection {
-        kind: ObjectionKind::Transient,
-        everybody,
-        text,
-        look,
+        Tag { stuck, users, .. } => findings::some_backends_fail_checks(match failing {
+            0 => format!("{stuck} of {users} users{of} are at backends that fail their checks"),
+            1 => format!("1 of {all} backends{of} fails its checks, with {stuck} of {users} users"),
+            _ => format!(
+                "{failing} of {all} backends{of} fail their checks, with {stuck} of {users} users"
+            ),
+        }),
     })
 }
 
@@ -617,7 +468,7 @@ mod tests {
         facts.ring.proxies = 9;
         facts.tags = vec![tag("", [2, 2, 0], [5, 5])];
         let availability = facts.availability();
-        assert_eq!(availability.everybody, CanLogIn::No);
+        assert_eq!(availability.everybody, Answer::No);
         let texts: Vec<&str> = availability
             .objections
             .iter()
@@ -630,6 +481,9 @@ mod tests {
                 "4 of 9 proxies heard: 10.0.0.1:9090, 10.0.0.2:9090, 10.0.0.3:9090 and 2 more are silent",
             ]
         );
-        assert_eq!(availability.objections[0].look, "homing backend health");
+        assert_eq!(
+            availability.objections[0].next_command,
+            "homing backend health"
+        );
     }
 }

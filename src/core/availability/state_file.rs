@@ -1,6 +1,6 @@
 //! A `state_path` that cannot be written.
 
-use super::{CanLogIn, Objection, ObjectionKind};
+use crate::findings::{self, Statement};
 
 /// Why the files of `state_path` cannot be written.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,16 +13,7 @@ pub struct StateFault {
 
 impl StateFault {
     /// The objection for this fault. It is only a warning, because logins do not need the disk.
-    pub(super) fn objection(&self) -> Objection {
-        let StateFault { path, error } = self;
-        Objection {
-            kind: ObjectionKind::Hazard,
-            everybody: CanLogIn::Yes,
-            text: format!(
-                "the state cannot be saved in {path}: {error}. Suspensions cannot complete, nor failovers without fencing; \
-                 check that disk"
-            ),
-            look: "",
-        }
+    pub(super) fn objection(&self) -> Statement {
+        findings::state_unwritable(&self.path, &self.error)
     }
 }

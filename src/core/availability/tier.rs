@@ -1,6 +1,7 @@
-//! Proxies that have left the tier or reach no backend, and a ring that cannot fail over.
+//! Proxies that have left the tier, and a ring that cannot fail over.
 
-use super::{CanLogIn, Facts, HEALTH, Objection, ObjectionKind, RING, names};
+use super::{Facts, names};
+use crate::findings::{self, Answer, Statement};
 use homing_wire::ring::MemberId;
 
 /// Too few proxies exchange votes to take a failed backend down.
@@ -13,45 +14,18 @@ pub struct NoQuorum {
 }
 
 impl NoQuorum {
-    pub(super) fn objection(self) -> Objection {
-        let NoQuorum { votes, needed } = self;
-        Objection {
-            kind: ObjectionKind::Hazard,
-            everybody: CanLogIn::Partly,
-            text: format!(
-                "no quorum for failover: {votes} of {needed} votes; this proxy takes no failed backend down. Check \
-                 the health listeners, their firewalls and health_quorum"
-            ),
-            look: HEALTH,
-        }
+    pub(super) fn objection(self) -> Statement {
+        findings::no_quorum(self.votes, self.needed)
     }
 }
 
-pub(super) fn too_old_voters(proxies: &[MemberId]) -> Option<Objection> {
+pub(super) fn too_old_voters(proxies: &[MemberId]) -> Option<Statement> {
     let proxies = Vec::from_iter(proxies.iter().map(MemberId::to_string));
-    (!proxies.is_empty()).then(|| Objection {
-        kind: ObjectionKind::Hazard,
-        everybody: CanLogIn::Yes,
-        text: format!(
-            "{} cannot vote on backends with Homing 1.3 or earlier: upgrade to 1.4.0 first",
-            names(&proxies)
-        ),
-        look: HEALTH,
-    })
-}
-
-pub(super) fn isolation() -> Objection {
-    Objection {
-        kind: ObjectionKind::Hazard,
-        everybody: CanLogIn::Partly,
-        text: "this proxy reaches no backend, while most others do, so its /readyz fails. Check its routes and firewall"
-            .to_owned(),
-        look: HEALTH,
-    }
+    (!proxies.is_empty()).then(|| findings::voters_too_old(names(&proxies)))
 }
 
 /// Maintenance of one proxy is no outage, as long as clients have another way in.
-pub(super) fn own_absence(facts: &Facts) -> Option<Objection> {
+pub(super) fn own_absence(facts: &Facts) -> Option<Statement> {
     if !facts.has_left {
         return None;
     }
@@ -59,21 +33,14 @@ pub(super) fn own_absence(facts: &Facts) -> Option<Objection> {
     let silent = ring.missing.iter().filter(|it| !ring.absent.contains(it));
     let gone = 1 + ring.absent.len() + silent.count();
     let is_last = ring.answers && gone >= ring.proxies as usize && !facts.serves_lookups;
-    let (everybody, others) = match is_last {
-        true => (CanLogIn::No, ", and no other proxy is left"),
-        false => (CanLogIn::Partly, ""),
-    };
-    Some(Objection {
-        kind: ObjectionKind::Note,
-        everybody,
-        text: format!(
-            "this proxy has left the tier: it rejects clients until `homing proxy resume`{others}"
-        ),
-        look: RING,
+    Some(if is_last {
+        findings::drained(", and no other proxy is left")
+    } else {
+        findings::drained("").at_most(Answer::Partly)
     })
 }
 
-pub(super) fn absence_of_others(absent: &[String]) -> Option<Objection> {
+pub(super) fn absence_of_others(absent: &[String]) -> Option<Statement> {
     let text = match absent {
         [] => return None,
         [one] => {
@@ -84,10 +51,5 @@ pub(super) fn absence_of_others(absent: &[String]) -> Option<Objection> {
             names(absent)
         ),
     };
-    Some(Objection {
-        kind: ObjectionKind::Transient,
-        everybody: CanLogIn::Partly,
-        text,
-        look: RING,
-    })
+    Some(findings::others_drained(text))
 }

@@ -1,6 +1,6 @@
 //! Backends that this proxy's mail threads cannot connect to, and whether other proxies have the same trouble.
 
-use super::{CanLogIn, HEALTH, Objection, ObjectionKind};
+use crate::findings::{self, Statement};
 use homing_wire::identity::BackendId;
 
 /// A backend that this proxy cannot connect to.
@@ -16,13 +16,13 @@ pub struct UnreachableBackend {
 
 impl UnreachableBackend {
     /// `proxies` counts this one too.
-    pub(super) fn objection(&self, proxies: u32) -> Objection {
+    pub(super) fn objection(&self, proxies: u32) -> Statement {
         let (backend, passes, fails) = (self.id, self.passes_elsewhere, self.fails_elsewhere);
         let others = proxies.saturating_sub(1).max(passes + fails);
-        let alone = if others > 0 && passes == others {
-            " alone"
+        let proxy = if others > 0 && passes == others {
+            "this proxy alone"
         } else {
-            ""
+            "this proxy"
         };
         let elsewhere = match (passes, fails) {
             _ if others == 0 => String::new(),
@@ -30,14 +30,7 @@ impl UnreachableBackend {
             (0, _) => format!("; it fails the checks of {fails} of {others} other proxies too"),
             _ => format!("; it passes the checks of {passes} of {others} other proxies"),
         };
-        Objection {
-            kind: ObjectionKind::Note,
-            everybody: CanLogIn::Partly,
-            text: format!(
-                "this proxy{alone} cannot connect to backend {backend}, and rejects logins there{elsewhere}"
-            ),
-            look: HEALTH,
-        }
+        findings::cannot_connect(proxy, backend, elsewhere)
     }
 }
 

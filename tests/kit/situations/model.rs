@@ -10,7 +10,7 @@ use homing_api::verdict::{
     WatchedCertificate, judge,
 };
 use homing_core::Mono;
-use homing_core::availability::{CanLogIn, Objection, ObjectionKind};
+use homing_core::findings;
 use homing_core::listener_faults::{Ends, ListenerFault};
 use homing_core::outcomes::Attempt;
 use homing_core::user_hash::Template;
@@ -276,12 +276,7 @@ impl Stage {
     }
 
     pub fn fail_promotion(&mut self) {
-        let warning = ProxyWarning::of(Objection {
-            kind: ObjectionKind::Promotion,
-            everybody: CanLogIn::Partly,
-            text: "logins wait until promote_command succeeds".to_owned(),
-            look: "",
-        });
+        let warning = ProxyWarning::of(findings::promote_failed("eu", "exit status 1"));
         self.each_proxy(|proxy| proxy.warnings.extend(warning.clone()));
     }
 

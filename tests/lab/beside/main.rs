@@ -11,6 +11,7 @@ mod rolling;
 mod successor;
 mod too_old_peer;
 mod too_old_process;
+mod verdict;
 
 use homing_kit::standalone::line;
 use homing_kit::{e2e, standalone as rig};

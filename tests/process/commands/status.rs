@@ -370,11 +370,14 @@ mod interop {
                 summary(site).starts_with(&format!("Yes: {warning}"))
             });
             assert_eq!(logins(site)["state_unwritable"], true);
+            assert_eq!(logins(site)["reasons"][0]["code"], "state_unwritable");
             assert_eq!(metric(site, "homing_state_unwritable"), 1.0);
             wait_until("the verdict has the warning", || {
                 let (status, said) = order(site, &["status"]);
                 status == 0 && said.contains(&warning)
             });
+            let series = "homing_tier_finding{code=\"state_unwritable\"}";
+            assert_eq!(metric(site, series), 1.0);
             assert_eq!(http(site, "/readyz"), "ok\n");
             Client::log_in(self.imap, "ann");
         }

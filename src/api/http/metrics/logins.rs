@@ -3,25 +3,23 @@
 use crate::http::logins::Logins;
 use crate::verdict::{Answer, Verdict};
 use Kind::Gauge;
-use homing_core::availability::CanLogIn;
 use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
 
 /// Writes the answer in three grades, and this proxy's own figures. Without a `verdict` the answer is its own too.
 pub fn write_metrics(logins: &Logins, verdict: Option<&Verdict>, out: &mut Exposition) {
     let of_tier = verdict.map(|verdict| match verdict.answer {
-        Answer::Yes | Answer::AtRisk => CanLogIn::Yes,
-        Answer::Partly => CanLogIn::Partly,
-        Answer::No => CanLogIn::No,
+        Answer::AtRisk => Answer::Yes,
+        answer => answer,
     });
-    let given = of_tier.map_or(logins.everybody, CanLogIn::word);
+    let given = of_tier.map_or(logins.everybody, Answer::word);
     let help = "Whether everybody can log in: 1 for the answer, 0 for the others.";
     out.family("homing_everybody_can_log_in", Gauge, help);
-    for answer in CanLogIn::ALL {
+    for answer in [Answer::Yes, Answer::Partly, Answer::No] {
         out.sample(&[("answer", answer.word())], answer.word() == given);
     }
     // Alerts are silent while this is 1, so a drained proxy must not hide a fault elsewhere.
     let only_maintenance =
-        logins.only_maintenance && of_tier.is_none_or(|answer| answer == CanLogIn::Yes);
+        logins.only_maintenance && of_tier.is_none_or(|answer| answer == Answer::Yes);
     let help = "1 if proxies are drained, and nothing else keeps users from logging in.";
     out.gauge("homing_only_maintenance", help, only_maintenance);
     let help = "Backends of a tag that accept new users and fail no health check.";

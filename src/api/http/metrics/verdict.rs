@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::verdict::{Answer, Condition, Verdict};
+use crate::verdict::{Answer, Cause, Condition, Verdict};
 use homing_wire::metrics::Kind::Gauge;
 use homing_wire::metrics::{BACKENDS_MAX, Exposition};
 
@@ -27,6 +27,14 @@ pub fn write_metrics(verdict: Option<&Verdict>, out: &mut Exposition) {
         write_conditions("proxy", &verdict.proxies, out);
         write_faults_without_culprit(verdict, out);
     }
+    // A proxy has one series above, so its full disk would hide its void fencing from an alert.
+    let help = "1 for the code of each finding of the verdict, whether or not it is the worst. Transient ones are left out.";
+    out.family("homing_tier_finding", Gauge, help);
+    let findings = verdict.iter().flat_map(|verdict| &verdict.findings);
+    let lasting = findings.filter(|finding| finding.cause != Cause::Transient);
+    for code in BTreeSet::from_iter(lasting.map(|finding| &finding.code)) {
+        out.sample(&[("code", code)], true);
+    }
 }
 
 /// `kind`: the label that has the name of the backend or proxy.
@@ -34,6 +42,7 @@ fn write_conditions(kind: &'static str, conditions: &[Condition], out: &mut Expo
     for condition in conditions.iter().take(BACKENDS_MAX) {
         let labels = [
             ("answer", condition.answer.word()),
+            ("code", condition.code.as_str()),
             ("cause", condition.cause.word()),
             (kind, condition.name.as_str()),
         ];
@@ -47,9 +56,16 @@ fn write_faults_without_culprit(verdict: &Verdict, out: &mut Exposition) {
         .findings
         .iter()
         .filter(|finding| finding.culprits.is_empty() && finding.answer != Answer::Yes)
-        .map(|finding| (finding.answer, finding.cause))
+        .map(|finding| (finding.answer, finding.cause, &finding.code))
         .collect();
-    for (answer, cause) in faults {
-        out.sample(&[("answer", answer.word()), ("cause", cause.word())], true);
+    for (answer, cause, code) in faults {
+        out.sample(
+            &[
+                ("answer", answer.word()),
+                ("code", code),
+                ("cause", cause.word()),
+            ],
+            true,
+        );
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::availability::UNCOMPARED_RECORDS;
+use crate::findings;
 use crate::homes::{ProxyName, Unsupported};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::MemberId;
@@ -57,7 +57,9 @@ impl fmt::Display for HomesEvent {
                 plain(user),
                 plain(tag)
             ),
-            HomesEvent::RecordsAreUncompared => f.write_str(UNCOMPARED_RECORDS),
+            HomesEvent::RecordsAreUncompared => {
+                f.write_str(&findings::home_records_uncompared().text)
+            }
             HomesEvent::MapsAgree => f.write_str("all proxies have the same user_map"),
             HomesEvent::Unsupported(why) => {
                 write!(

@@ -143,8 +143,8 @@ tests:
       - {series: 'up{job="homing",instance="d2:8080"}', values: '0x60'}
       - {series: 'homing_tier_verdict{job="homing",instance="d1:8080",answer="at_risk"}', values: '1x60'}
       - {series: 'homing_tier_verdict{job="homing",instance="d3:8080",answer="at_risk"}', values: '1x60'}
-      - {series: 'homing_tier_fault{job="homing",instance="d1:8080",answer="at_risk",cause="proxy_silent",proxy="d2:9090"}', values: '1x60'}
-      - {series: 'homing_tier_fault{job="homing",instance="d3:8080",answer="at_risk",cause="proxy_silent",proxy="d2:9090"}', values: '1x60'}
+      - {series: 'homing_tier_fault{job="homing",instance="d1:8080",answer="at_risk",code="proxy_unresponsive",cause="proxy_silent",proxy="d2:9090"}', values: '1x60'}
+      - {series: 'homing_tier_fault{job="homing",instance="d3:8080",answer="at_risk",code="proxy_unresponsive",cause="proxy_silent",proxy="d2:9090"}', values: '1x60'}
     promql_expr_test:
       - expr: count by (alertname) (max_over_time(ALERTS{alertstate='firing'}[30m]))
         eval_time: 30m
@@ -158,7 +158,7 @@ tests:
           - exp_labels: {job: homing, severity: warning}
             exp_annotations:
               summary: Everybody can log in, but the tier is at risk
-              description: proxy_silent at proxy d2:9090. homing status has the details, and the next command.
+              description: proxy_unresponsive at proxy d2:9090. homing status has the details, and the next command.
   - name: all proxies are down
     interval: 1m
     input_series:
