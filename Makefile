@@ -14,8 +14,10 @@ LOAD_BUILD = $(CARGO) build --release -p loadgen --bin loadgen --example mail_pr
 FOR_ARCH = $(if $(filter arm64,$(ARCH)),sh dist/for-arm64.sh,$(if $(ARCH),$(error ARCH may only be arm64)))
 # Where tests/setup.sh puts cargo-nextest and cargo-deny, if the machine has none.
 export PATH := /var/cache/homing/tools/bin:$(PATH)
-# Proxies of tests and benches leave this machine's /run/homing/admin alone. For cargo, .cargo/config.toml does that.
+# Proxies of tests and benches leave this machine's /run/homing/admin and /var/lib/homing alone. For cargo,
+# .cargo/config.toml does that.
 export HOMING_ADMIN_SOCKET :=
+export STATE_DIRECTORY :=
 CLIPPY = $(CARGO) clippy --workspace --features interop --all-targets --test beside --test generator_interop
 # The only dependency of the fuzz targets that the workspace lacks.
 CHECK_LIBFUZZER = $(CARGO) check --manifest-path tests/fuzz/Cargo.toml --package libfuzzer-sys \

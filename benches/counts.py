@@ -384,6 +384,7 @@ def main() -> None:
     proxy_rig.descriptors()
     # Leaves this machine's /run/homing/admin alone.
     os.environ["HOMING_ADMIN_SOCKET"] = ""
+    os.environ["STATE_DIRECTORY"] = ""
     counts, *other = measure(programs, tools)
     if options.record:
         record(counts, options.homing)

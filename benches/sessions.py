@@ -144,7 +144,8 @@ def filled(program: pathlib.Path, sessions: int, number: int, handshake: str = "
                                ssl=json.dumps(bool(handshake)))
         (folder / "homing.toml").write_text(config)
         command = [str(program), "run", "--config", str(folder / "homing.toml")]
-        environment = {"SESSIONS": str(sessions), "HOMING_ADMIN_SOCKET": ""} | ({"TLS": handshake} if handshake else {})
+        environment = {"SESSIONS": str(sessions), "HOMING_ADMIN_SOCKET": "", "STATE_DIRECTORY": ""}
+        environment |= {"TLS": handshake} if handshake else {}
         with (folder / "log").open("w") as log, subprocess.Popen(
                 command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log,
                 text=True) as process:

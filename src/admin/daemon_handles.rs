@@ -12,7 +12,7 @@ use homing_api::plan::{Census, ListTooLarge};
 use homing_cluster::messages::health::HealthHandle;
 use homing_cluster::messages::ring::Message;
 use homing_cluster::ring_history::RingHistory;
-use homing_cluster::state::StateDisk;
+use homing_cluster::state::{StateDisk, StateSaver};
 use homing_cluster::user_map::UserMapLoader;
 use homing_core::availability::{
     Facts, FenceCommandFacts, HomesFacts, Ring, Tag, UnreachableBackend,
@@ -52,6 +52,8 @@ pub struct DaemonHandles {
     pub user_map: Arc<UserMapLoader>,
     /// Whether the state can be saved.
     pub state_disk: Arc<StateDisk>,
+    /// Saves an operator's change of backends.
+    pub state_saver: Arc<StateSaver>,
     /// The results of reloads and upgrades.
     pub process: Arc<ProcessRecord>,
     /// The latest verdict of the tier.
@@ -79,6 +81,7 @@ impl DaemonHandles {
         Features {
             is_homing: true,
             reads_long_ranges: true,
+            saves_changes: self.state_saver.is_attached(),
             health_floor: Some(self.user_table.config().load().health_floor),
             is_mail_only: serves_only_mail(&self.user_table.config().load()),
             has_homes: !self.user_table.homes.is_idle(&self.user_table.snapshot()),

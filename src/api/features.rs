@@ -30,6 +30,8 @@ pub struct Features {
     pub is_homing: bool,
     /// The line of `DisableBackends` may be as long as that of a restore.
     pub reads_long_ranges: bool,
+    /// The daemon saves each change of backends, and knows [`SaveQuery`](crate::operator::backends::SaveQuery).
+    pub saves_changes: bool,
     /// The daemon's `health_floor`.
     pub health_floor: Option<u32>,
     /// The daemon serves mail clients, and has no listener for Dovecot's processes.

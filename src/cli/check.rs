@@ -94,6 +94,19 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
             "user: whether {user} may use all files is seen only by root"
         ));
     }
+    if let Some(no_state) = faults::drop_unusable_state(&mut settings, who.as_ref()) {
+        // Another user may check the file of a proxy that root starts.
+        if !privileges::is_root() {
+            println!(
+                "note: {}: if this user starts it: {no_state}",
+                file.display()
+            );
+        } else if no_state.is_needed {
+            return refuse(&[Problem::of_file(file, String::new(), no_state.to_string())]);
+        } else {
+            warn(&no_state.to_string());
+        }
+    }
     // Errors of certificates are among the faults below.
     if let Ok((_, warnings)) = ring::certificates(&settings) {
         warnings.iter().for_each(|warning| warn(warning));

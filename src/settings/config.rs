@@ -497,11 +497,12 @@ declare_settings! {
     new_user_rate: u32 = "0", Live;
 
     /// File in which backends and users are kept for the next start: a proxy that finds no running ring begins with
-    /// them instead of the configured ones. Its directory must belong to user; one that is not there is made. Empty:
-    /// none.
+    /// them instead of the configured ones. Its directory must belong to user; one that is not there is made. Not
+    /// set: a file in STATE_DIRECTORY or else in /var/lib/homing, if that can be written. Empty: no state is kept.
     state_path: Option<PathBuf> = "", Restart;
 
-    /// How often state_path is written. It is also written at a clean shutdown; 0: only then.
+    /// How often state_path is written. It is also written when an operator changes a backend, and at a clean
+    /// shutdown; 0: only then.
     state_interval: Duration = "60 s", Live, range(0, 86_400);
 
     /// Unix user to become when started as root. Empty: stay; with a listener for mail clients homing or nobody.

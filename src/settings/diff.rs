@@ -89,8 +89,11 @@ pub fn diff(old: &Config, new: &Config) -> Vec<Change> {
     let mut add = |key, reload, lines: Vec<String>| {
         changes.extend(lines.into_iter().map(|text| Change { key, reload, text }));
     };
+    // The start has chosen the default, or has found that it cannot be written.
+    let has_default_state = old.has_default_state_path && new.has_default_state_path;
     for spec in TABLE.iter() {
         let lines = match spec.reload() {
+            _ if has_default_state && spec.name == key::state_path.name => Vec::new(),
             Reload::Live => setting(spec, old, &live),
             Reload::Restart => setting(spec, old, new),
             Reload::RingDecides => {

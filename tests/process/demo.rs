@@ -245,6 +245,9 @@ fn with_serve_the_tier_can_be_tried_beside_a_real_homing() {
     let mail = first_mail(imap, "somebody@example.org");
     assert!(mail.contains("This mail is on 127.0.0.12."), "{mail}");
 
+    demo.homing("user suspend somebody@example.org");
+    assert!(demo.homing("user suspend").contains("somebody@example.org"));
+
     kill(demo.pid(), Signal::SIGINT).unwrap();
     assert_eq!(demo.exit_code(), Some(0));
     demo.assert_nothing_is_left();

@@ -17,6 +17,7 @@ use homing_api::operator::progress::Progress;
 use homing_api::requests::ApiRequest;
 use homing_api::user_tag::UserTag;
 use homing_api::{Response, SessionCount, Uncounted, UserList, Whose};
+use homing_cluster::state::SaveError;
 use homing_core::ring::Ticket;
 use homing_os::driver::{Event, quiesce, take_turns};
 use homing_os::mailbox::Mailbox;
@@ -49,6 +50,8 @@ pub enum Message {
     Counted(Ticket, Vec<HistogramRow>),
     /// What `user_map` says of a user, and what has waited for that.
     Tag(Ticket, Box<(UserTag, AwaitsTag)>),
+    /// The state thread has written the file, or has failed to.
+    Saved(Result<(), SaveError>),
     /// What was asked for cannot be had.
     Failed(Ticket),
     /// The settings' backends.
@@ -218,6 +221,7 @@ impl AdminIo {
                     self.complete(ticket, Response::Histograms(rows));
                 }
                 Message::Tag(ticket, found) => self.tag_found(ticket, &found.0, found.1),
+                Message::Saved(result) => self.save_ended(result),
                 Message::Failed(ticket) => self.failed(ticket),
                 Message::Configured(configured) => {
                     for ticket in self.jobs.settings_are_read() {

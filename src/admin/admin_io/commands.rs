@@ -6,6 +6,7 @@ use super::user_tags::{AwaitsTag, name_without_tag};
 use super::{AdminIo, SessionWatch};
 use crate::peer;
 use homing_api::command_line::{ReportInvocation, ReportLoginUid};
+use homing_api::operator::backends::SaveQuery;
 use homing_api::requests::{ApiRequest, Completed};
 use homing_api::{Fault, Response, Whose, rows};
 use homing_cluster::messages::{health, ring};
@@ -24,6 +25,12 @@ impl AdminIo {
             && self.take_report(id, json)
         {
             return self.respond(id, Response::Api(Ok(serde_json::json!(Completed::Done))));
+        }
+        if let Command::Request(json) = &command
+            && let Ok(SaveQuery::Unsaved {}) = serde_json::from_slice(json)
+        {
+            let cause = serde_json::json!(self.saves.unsaved_cause());
+            return self.respond(id, Response::Api(Ok(cause)));
         }
         let has_map = || self.setup.daemon.user_table.homes.map().is_some();
         match name_without_tag(&command)
@@ -65,10 +72,10 @@ impl AdminIo {
             Command::HostList => self.hosts(),
             Command::HealthList => self.health(),
             Command::HealthHold(backend) => {
-                self.tell_health(id, backend, health::Message::Hold, logged)
+                return self.tell_health(id, backend, health::Message::Hold, logged);
             }
             Command::HealthRelease(backend) => {
-                self.tell_health(id, backend, health::Message::Release, logged)
+                return self.tell_health(id, backend, health::Message::Release, logged);
             }
             Command::MailTrust => Response::Trust(self.setup.daemon.mail.counts.trust_rows()),
             Command::Failures(user) => {
@@ -128,6 +135,9 @@ impl AdminIo {
                 if request != Request::Confirmations {
                     self.log_change(id, logged);
                 }
+                if self.setup.daemon.state_saver.is_attached() {
+                    self.saves.watch(ticket, &command);
+                }
                 ring::Message::Request(ticket, request)
             }
         };
@@ -184,20 +194,25 @@ impl AdminIo {
 
     /// Sends a message about a known backend to the health thread.
     fn tell_health(
-        &self,
+        &mut self,
         id: u32,
         backend_id: BackendId,
         message: fn(BackendId) -> health::Message,
         logged: &LoggedCommand,
-    ) -> Response {
+    ) {
         self.log_change(id, logged);
         let snapshot = self.setup.daemon.user_table.snapshot();
         let mut backends = snapshot.backends.iter().flatten();
         if !backends.any(|backend| backend.id == backend_id) {
-            return Response::Status(Reply::NotFound);
+            return self.respond(id, Response::Status(Reply::NotFound));
         }
         self.setup.daemon.health.send(message(backend_id));
-        Response::OK
+        if self.setup.daemon.state_saver.is_attached() {
+            let ticket = self.ticket(id);
+            self.confirm_when_saved(ticket);
+        } else {
+            self.respond(id, Response::OK);
+        }
     }
 
     fn look_up(&self, hash: UserHash, tag: &[u8], facts: Vec<Fact>) -> Response {

@@ -15,6 +15,7 @@
 //! | `other_names` | the names of a mailbox that a command for one name leaves open |
 //! | `verdict` | gets the verdict of the tier |
 //! | `evidence`, `watched` | this proxy's part in that verdict |
+//! | `saves` | holds the OK for a change of backends until it is on disk |
 //! | `sessions` | how many sessions somebody has |
 //! | `user_tags` | commands that need the tag of a user's home |
 //! | [`transfer`] | connections go to the next process in an upgrade |
@@ -37,6 +38,7 @@ mod other_names;
 mod proxy_report;
 mod query_answers;
 mod ring_queries;
+mod saves;
 mod sessions;
 mod setup;
 pub mod transfer;
@@ -117,6 +119,7 @@ pub struct AdminIo {
     verdict_callers: Option<Vec<Ticket>>,
     /// What handlers have asked of the ring thread, until it answers.
     changes: BTreeMap<Ticket, Request>,
+    saves: saves::Saves,
     left: bool,
     looked: Mono,
     now: Mono,
@@ -153,6 +156,7 @@ impl AdminIo {
             read_rate: ring_queries::ReadRate::default(),
             verdict_callers: None,
             changes: BTreeMap::new(),
+            saves: saves::Saves::default(),
             left: false,
             looked: now,
             now,
@@ -178,6 +182,7 @@ impl AdminIo {
             self.work(id);
         }
         self.finish_late_queries();
+        self.confirm_overdue_changes();
         self.refresh_verdict();
         self.look_at_times();
         Ok(())
@@ -191,8 +196,9 @@ impl AdminIo {
             true => IDLE,
             false => Duration::from_nanos(self.looked.after(LOOK_PAUSE).since(clock::mono())),
         };
-        let refresh = self
-            .next_verdict_refresh()
+        let refresh = [self.next_verdict_refresh(), self.saves.next_deadline()]
+            .into_iter()
+            .flatten()
             .map(|next| next.duration_since(clock::mono()));
         self.next_query_timeout()
             .into_iter()
@@ -334,6 +340,7 @@ impl AdminIo {
 
     fn read_replies(&mut self) {
         for (ticket, reply) in self.setup.replies.take() {
+            let is_backend_change = self.saves.take_watched(ticket);
             let response = match reply {
                 ring::Reply::Answer(answer) if !self.tickets.contains_key(&ticket) => {
                     self.transferred.keep(ticket, answer);
@@ -364,7 +371,11 @@ impl AdminIo {
                     continue;
                 }
             };
-            self.complete(ticket, response);
+            if is_backend_change && response == Response::OK {
+                self.confirm_when_saved(ticket);
+            } else {
+                self.complete(ticket, response);
+            }
         }
     }
 

@@ -84,6 +84,7 @@ impl Stage {
             mail: Arc::default(),
             copies: Arc::new(homing_migration::Copies::new(&Default::default())),
             state_disk: Arc::default(),
+            state_saver: Arc::default(),
             process: Arc::new(crate::ProcessRecord::new("homing.toml".as_ref())),
             verdict: Default::default(),
             user_map: homing_cluster::user_map::UserMapLoader::new(

@@ -93,6 +93,7 @@ impl AdminIo {
             .values_mut()
             .for_each(AdminConnection::return_operation);
         self.read_replies();
+        self.confirm_all_changes();
         let mut awaited = BTreeMap::new();
         for &ticket in &request.transferred {
             let Some(id) = self.redeem(ticket) else {

@@ -106,6 +106,34 @@ pub struct Done {
     pub ended: Ended,
     /// Tags whose last backend for new users the command took out of service; empty for backends without a tag.
     pub tags_without_backend: Vec<String>,
+    /// Why the change is in force but not on this proxy's disk. Absent if it is saved, or if no state is kept.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_saved: Option<String>,
+}
+
+/// The question of a client that has changed backends, since `OK` has no room for a warning.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum SaveQuery {
+    /// Asks why a confirmed change is not saved. The reply is a text, or null if all are.
+    Unsaved {},
+}
+
+/// Why the changes up to now are not on the proxy's disk. They are made, whatever comes of this question.
+pub(super) async fn unsaved_cause<C: Conversation>(proxy: &mut C) -> Option<String> {
+    if !proxy.features().ok()?.saves_changes {
+        return None;
+    }
+    let json = serde_json::json!(SaveQuery::Unsaved {}).to_string();
+    let command = Command::Request((&json).into());
+    match proxy.ask(&command).await {
+        Ok(Response::Api(Ok(cause))) => cause.as_str().map(str::to_owned),
+        _ => None,
+    }
+}
+
+/// The line for the operator about a change that is not saved.
+pub(super) fn unsaved_warning(cause: &str) -> String {
+    format!("homing: the change is in force, but not saved, so a restart may undo it: {cause}")
 }
 
 impl Operation for ChangeBackend {
@@ -196,10 +224,15 @@ impl ChangeBackend {
     }
 }
 
-/// A line for the operator about each tag that these changes have left without a backend.
+/// A line for the operator about each tag that these changes have left without a backend, and one if they are not
+/// saved.
 pub fn warnings(replies: &[Done]) -> impl Iterator<Item = String> {
     let tags = replies.iter().flat_map(|done| &done.tags_without_backend);
-    BTreeSet::from_iter(tags).into_iter().map(|tag| {
+    let unsaved = replies
+        .iter()
+        .rev()
+        .find_map(|done| done.not_saved.as_deref());
+    let of_tags = BTreeSet::from_iter(tags).into_iter().map(|tag| {
         let of = match tag.as_str() {
             "" => String::new(),
             tag => format!(" with tag {tag}"),
@@ -207,7 +240,8 @@ pub fn warnings(replies: &[Done]) -> impl Iterator<Item = String> {
         format!(
             "homing: this leaves no backend{of} in service: new users cannot log in until one is up"
         )
-    })
+    });
+    of_tags.chain(unsaved.map(unsaved_warning))
 }
 
 /// How a [`Problem`] names a backend.
@@ -236,10 +270,15 @@ async fn change<C: Conversation>(
         Ok(after) => left_without(&before, &after),
         Err(_) => Vec::new(),
     };
+    let mut not_saved = None;
+    if ended.reply == Response::OK {
+        not_saved = unsaved_cause(proxy).await;
+    }
     Ok(Done {
         address: backend.to_string(),
         ended,
         tags_without_backend: left.iter().map(|tag| lossy(tag)).collect(),
+        not_saved,
     })
 }
 
@@ -268,6 +307,7 @@ pub async fn take_down<C: Conversation>(
         Ok(after) => BTreeSet::from_iter(left_without(&tags_in_service(&before), &after)),
         Err(_) => BTreeSet::new(),
     };
+    let not_saved = unsaved_cause(proxy).await;
     let serving = before.iter().filter(|backend| takes_users(backend));
     let tags = BTreeMap::from_iter(serving.map(|backend| (backend.id, &backend.tag)));
     // Backwards, since the reply for a tag's last backend names the tag.
@@ -278,6 +318,7 @@ pub async fn take_down<C: Conversation>(
             address: backend.to_string(),
             ended: Ended::of(response),
             tags_without_backend: Vec::from_iter(tag.map(|tag| lossy(&tag))),
+            not_saved: not_saved.clone(),
         }
     }));
     replies.reverse();
@@ -307,6 +348,7 @@ async fn up<C: Conversation>(
     let mut done = change(proxy, backend, Command::HostUp(backend)).await?;
     if release && done.ended.reply == Response::OK {
         done.ended = Ended::of(proxy.ask(&Command::HealthRelease(backend)).await?);
+        done.not_saved = unsaved_cause(proxy).await;
     }
     Ok(done)
 }

@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Operation;
+use super::backends::{unsaved_cause, unsaved_warning};
 use super::conversation::Conversation;
 use crate::Response;
 use crate::dump::{Dump, Step, independent, with_operators_weights};
@@ -155,6 +156,11 @@ impl Operation for RestoreBackends {
                 proxy.restored(&restored)?;
                 steps.push(restored);
             }
+        }
+        if steps.iter().any(|step| step.response.is_some())
+            && let Some(cause) = unsaved_cause(proxy).await
+        {
+            proxy.remark(&unsaved_warning(&cause));
         }
         let others = match self.remove_others {
             true => 0,

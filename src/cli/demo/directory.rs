@@ -81,8 +81,9 @@ impl Directory {
         command.current_dir(&self.0);
         command.env_clear();
         command.envs(env::vars_os().filter(|(name, _)| INHERITED.iter().any(|kept| name == kept)));
-        // Empty: there is no default admin socket.
+        // Empty: there is no default admin socket, and no default state file.
         command.env("HOMING_ADMIN_SOCKET", "");
+        command.env("STATE_DIRECTORY", "");
         command
     }
 
@@ -92,6 +93,10 @@ impl Directory {
 
     pub(super) fn log(&self, proxy: &str) -> PathBuf {
         self.0.join(format!("{proxy}.log"))
+    }
+
+    pub(super) fn state(&self, proxy: &str) -> PathBuf {
+        self.0.join(format!("{proxy}.state"))
     }
 
     pub(super) fn admin_socket(&self, proxy: &str) -> PathBuf {

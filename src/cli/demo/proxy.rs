@@ -88,6 +88,12 @@ impl Proxy {
         self.directory.login_socket(self.name)
     }
 
+    /// The line of its configuration file that keeps its state in the demo's directory.
+    pub(super) fn state_setting(&self) -> String {
+        let path = quoted(&self.directory.state(self.name));
+        format!("state_path = {path}\n")
+    }
+
     /// The `[[listener]]` tables of its configuration file.
     pub(super) fn listeners(&self) -> String {
         let Proxy {

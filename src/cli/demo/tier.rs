@@ -58,7 +58,7 @@ impl Tier {
         settings.extend(dashboard.as_ref().map(Dashboard::settings));
         settings += &health_check(backends.imap_port());
         for (index, proxy) in proxies.iter().enumerate() {
-            let mut text = settings.clone() + &proxy.listeners();
+            let mut text = proxy.state_setting() + &settings + &proxy.listeners();
             if index == 0 {
                 text.extend(dashboard.as_ref().map(Dashboard::listener));
             }

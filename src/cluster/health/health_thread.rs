@@ -312,6 +312,13 @@ impl Worker {
                     self.fence_command = None;
                     self.health.fence_ended(result, self.now);
                 }
+                Message::PublishMarks(published) => {
+                    if !self.is_idle() {
+                        self.tick();
+                    }
+                    // The state thread may have stopped waiting.
+                    let _ = published.try_send(());
+                }
                 Message::Leave => self.left = true,
             }
         }

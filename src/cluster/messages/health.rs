@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use crossbeam::channel::Sender;
 
 use crate::ring_tls::Certificates;
 use homing_core::availability::NoQuorum;
@@ -42,6 +43,8 @@ pub enum Message {
     FenceEnded(Result<(), String>),
     /// The ring is done with one of our requests, whatever came of it.
     Answered(Ticket),
+    /// Apply the earlier messages, and answer when [`HealthHandle::marks`] shows them.
+    PublishMarks(Sender<()>),
     /// The process ends.
     Leave,
 }

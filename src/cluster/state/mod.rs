@@ -5,6 +5,7 @@
 //! | `read` | at the start: read within a time, or not at all |
 //! | `write` | one whole file in the place of the one before |
 //! | `state_thread` | the thread that writes now and then, and at the end |
+//! | `saver` | has that thread write at once, for an operator's change |
 //! | `records` | the files of suspensions, bans and failovers |
 //! | `homes` | the file of the home records |
 //! | `appended` | appends to that file, and to the journal of the records |
@@ -25,6 +26,7 @@ mod homes;
 mod read;
 mod records;
 mod rules;
+mod saver;
 mod state_thread;
 mod votes;
 mod write;
@@ -34,6 +36,7 @@ pub use homes::{check_home_records, read_home_records};
 pub use read::{LIMIT, Unread, at_start, read};
 pub use records::{UnreadRecords, read_records};
 pub use rules::read_rules;
+pub use saver::{OnSaved, SaveError, StateSaver};
 pub use state_thread::{Setup, StateThread};
 pub use votes::{VoteFile, VoteKeeper};
 pub use write::write_to;

@@ -1,5 +1,5 @@
-//! The thread that writes the file. It may wait for a disk as long as the disk likes: nobody waits for it
-//! but the end of the process, and that only for a while.
+//! The thread that writes the file. It may wait for a disk as long as the disk likes: only an operator's
+//! change and the end of the process wait for it, and only for a while.
 
 use std::io;
 use std::sync::Arc;
@@ -12,8 +12,9 @@ use super::disk::{DiskAccess, StateDisk};
 use super::homes::HomesFile;
 use super::records::RecordsFile;
 use super::rules::write_rules;
+use super::saver::{OnSaved, SaveError, StateSaver};
 use super::write::write;
-use crate::messages::health::HealthHandle;
+use crate::messages::health::{self, HealthHandle};
 use crate::messages::ring;
 use homing_core::Mono;
 use homing_core::home_records::HomeRecords;
@@ -39,6 +40,9 @@ const RECORDS_RETRY: Duration = Duration::from_secs(1);
 /// How often the disk is checked. Writes alone would show a fault, or its end, only after `state_interval`.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
+/// How long a save waits for the health thread, which is never busy for long.
+const MARKS_LIMIT: Duration = Duration::from_secs(2);
+
 /// Where the state is written.
 #[derive(Debug)]
 pub struct Setup {
@@ -50,7 +54,9 @@ pub struct Setup {
     pub settled: Arc<AtomicBool>,
 }
 
-enum Message {
+pub(super) enum Message {
+    /// An operator has changed backends.
+    Save(OnSaved),
     Reloaded,
     /// The snapshot has records that are not on disk.
     Records,
@@ -80,6 +86,7 @@ impl StateThread {
         health: &Arc<HealthHandle>,
         ring: Arc<Mailbox<ring::Message>>,
         disk: &Arc<StateDisk>,
+        saver: &StateSaver,
     ) -> Option<StateThread> {
         let setup = setup?;
         let (mailbox, messages) = unbounded();
@@ -96,6 +103,7 @@ impl StateThread {
             homes_file: HomesFile::default(),
             saved_rules: None,
         };
+        saver.attach(mailbox.clone());
         let own = mailbox.clone();
         // A thread that is not there needs not know.
         let wake = move || drop(own.send(Message::Records));
@@ -176,6 +184,7 @@ impl Writer {
             match messages.recv_timeout(left.map_or(pause, |left| left.min(pause))) {
                 Ok(Message::Reloaded) => due = self.next(),
                 Ok(Message::Records) => {}
+                Ok(Message::Save(on_saved)) => on_saved(self.save_change()),
                 Ok(Message::PauseRequest(rest)) => {
                     // The next process reads them from the file, and would not start with a damaged one.
                     self.save_records(true);
@@ -185,14 +194,16 @@ impl Writer {
                 Ok(Message::Leave(done)) => {
                     // The next start may be that of a release without the journal.
                     self.save_records(self.records_file.has_journal());
-                    self.write(true);
+                    // The log has the error.
+                    let _ = self.write(true);
                     // Anyone who waits may have given up.
                     let _ = done.send(());
                     return;
                 }
                 Err(RecvTimeoutError::Timeout) if due.is_none_or(|it| clock::mono() < it) => {}
                 Err(RecvTimeoutError::Timeout) => {
-                    self.write(false);
+                    // The log and the status have the error.
+                    let _ = self.write(false);
                     due = self.next();
                 }
                 Err(RecvTimeoutError::Disconnected) => return,
@@ -280,12 +291,23 @@ impl Writer {
         (nanos > 0).then(|| clock::mono().after(nanos))
     }
 
+    /// Writes the state file once the marks show the operator's change. Without its mark, health would enable a
+    /// disabled backend after a restart.
+    fn save_change(&mut self) -> Result<(), SaveError> {
+        let (published, has_published) = bounded(1);
+        self.health.send(health::Message::PublishMarks(published));
+        let marks = has_published.recv_timeout(MARKS_LIMIT);
+        self.write(false)?;
+        marks.map_err(|_| SaveError::NoMarks)
+    }
+
     /// Writes the state file. `last`: the process ends.
-    fn write(&mut self, last: bool) {
+    fn write(&mut self, last: bool) -> Result<(), SaveError> {
         // The file has users that we do not know yet, and nobody else may.
         let joined = self.user_table.snapshot().handshaked;
         if !joined || !self.setup.settled.load(Ordering::Acquire) {
-            return tracing::debug!("state: not written, no ring was found yet");
+            tracing::debug!("state: not written, no ring was found yet");
+            return Err(SaveError::NotJoined);
         }
         let begun = clock::mono();
         let head = self.setup.head.at(clock::wall());
@@ -310,6 +332,7 @@ impl Writer {
                 } else {
                     tracing::debug!("state: {users} users written in {took} ms");
                 }
+                Ok(())
             }
             Err(error) => {
                 self.counts.failed.fetch_add(1, Ordering::Relaxed);
@@ -326,6 +349,8 @@ impl Writer {
                     let more = left_out(more);
                     tracing::error!("state: {store} cannot be written: {error}{more}");
                 }
+                let path = store.to_string();
+                Err(SaveError::Disk { path, error })
             }
         }
     }

@@ -304,6 +304,7 @@ pub fn run(control: Control) -> Result<(), ControlError> {
         &handles.health,
         ring.mailbox(),
         &handles.state_disk,
+        &handles.state_saver,
     );
     let tasks = Tasks::new(threads::cpu_of_ring())?;
     let shared = Shared {
@@ -439,6 +440,7 @@ fn prepare_operator(
         copies: Arc::new(Copies::new(&handles.own)),
         user_map: Arc::clone(&handles.user_map),
         state_disk: Arc::clone(&handles.state_disk),
+        state_saver: Arc::clone(&handles.state_saver),
         process: Arc::clone(&handles.process),
         verdict: Default::default(),
     });

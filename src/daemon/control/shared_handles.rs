@@ -8,7 +8,7 @@ use homing_cluster::dns::MemberNames;
 use homing_cluster::messages::health::HealthHandle;
 use homing_cluster::messages::ring::Replies;
 use homing_cluster::ring_history::RingHistory;
-use homing_cluster::state::StateDisk;
+use homing_cluster::state::{StateDisk, StateSaver};
 use homing_cluster::user_map::UserMapLoader;
 use homing_proxy::MailProxy;
 
@@ -20,6 +20,7 @@ pub(super) struct SharedHandles {
     pub(super) own: Arc<MailProxy>,
     pub(super) user_map: Arc<UserMapLoader>,
     pub(super) state_disk: Arc<StateDisk>,
+    pub(super) state_saver: Arc<StateSaver>,
     pub(super) process: Arc<ProcessRecord>,
 }
 
@@ -37,6 +38,7 @@ impl SharedHandles {
             own: Arc::clone(own),
             user_map,
             state_disk: Arc::default(),
+            state_saver: Arc::default(),
             process: Arc::new(ProcessRecord::new(config_file)),
         })
     }

@@ -4,7 +4,7 @@
 use std::error::Error;
 use std::fs::File;
 use std::os::fd::BorrowedFd;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{io, iter};
 
 use nix::fcntl::{AT_FDCWD, AtFlags};
@@ -30,7 +30,7 @@ use homing_os::clock;
 use homing_os::files::unnamed_file;
 use homing_os::memory::{self, MemoryCaps};
 use homing_os::privileges::{self, Account, PrivilegeError};
-use homing_os::store::Store;
+use homing_os::store::{DefaultFolder, Store};
 use homing_proxy as proxy;
 use homing_proxy::session_limit::ProcessLimits;
 use homing_settings::mail::{asks_dovecot, serves_mail, serves_only_mail};
@@ -445,6 +445,35 @@ pub(super) fn permission_warnings(
         }
     }
     said
+}
+
+/// What a proxy without `state_path` loses.
+pub(super) const WITHOUT_STATE: &str = "A restart of all proxies forgets disabled, drained and added backends, \
+    weights, bans and the places of users. Suspensions, migrations and standbys do not work";
+
+/// The default `state_path` cannot be written.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "state_path: the default {} cannot be written, so no state is kept: {cause}. {WITHOUT_STATE}. Make that \
+     directory writable for Homing's user and restart, or set state_path",
+    path.display()
+)]
+pub struct NoState {
+    path: PathBuf,
+    cause: io::Error,
+    /// A tag has a standby, so the proxy must not start.
+    pub is_needed: bool,
+}
+
+/// Removes a default `state_path` that a process which becomes `who` could not write.
+pub fn drop_unusable_state(settings: &mut Config, who: Option<&Account>) -> Option<NoState> {
+    let folder = DefaultFolder::of_process().filter(|_| settings.has_default_state_path)?;
+    let cause = folder.obstacle(settings.state_path.as_deref()?, who)?;
+    Some(NoState {
+        path: settings.state_path.take()?,
+        cause,
+        is_needed: settings.tags.iter().any(|tag| tag.standby.is_some()),
+    })
 }
 
 /// For `homing check`: a warning if `who` cannot write the state folder, and no systemd unit will hand it over.

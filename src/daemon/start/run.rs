@@ -190,8 +190,10 @@ fn start(
         );
         settings.user = Some(user.clone());
     }
+    let who = faults::account(&settings).map_err(Refused::config)?;
+    state::choose_path(&mut settings, who.as_ref())?;
     prepare(args, &settings, &made_by_keeper, true)?;
-    state::prepare(&settings);
+    state::prepare(&mut settings, &args.file, who.as_ref());
     sessions::open_doors(&settings, None);
     let readable = Readable {
         settings: std::path::absolute(&args.file).ok(),
@@ -207,7 +209,6 @@ fn start(
     drop(stored);
     let made = keeper.first_round().map_err(Refused::environment)?;
     made.iter().try_for_each(adopted::refuse_problem)?;
-    let who = faults::account(&settings).map_err(Refused::config)?;
     let default_admin = DefaultAdmin::of(&settings, &args.file);
     let default_admin_fd = default_admin.as_ref().and_then(|it| it.make(who.as_ref()));
     drop_privileges(&settings)?;
@@ -255,6 +256,7 @@ fn start_service(
         None => faults::account(&settings).map_err(Refused::config)?,
         who => who,
     };
+    state::choose_path(&mut settings, who.as_ref())?;
     faults::report(&Subject {
         file: Some(&args.file),
         settings: &settings,
@@ -264,11 +266,11 @@ fn start_service(
         reads_certificates: true,
     })?;
     prepare_process(&settings, few.into_iter().chain(preflight::address_space()))?;
+    state::prepare(&mut settings, &args.file, who.as_ref());
     let user = settings
         .user
         .as_deref()
         .map(|user| (user, settings.group.as_deref()));
-    state::prepare_for(&settings, service.restrict.uid, service.restrict.gid);
     sessions::open_doors(&settings, service.restrict.uid);
     service.restrict.apply(user).map_err(Refused::config)?;
     let listeners = service.listeners.into_iter();

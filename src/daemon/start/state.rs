@@ -1,16 +1,18 @@
 //! The state on disk, as a start takes it.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use nix::unistd::{Gid, Uid};
-
+use super::faults::{self, WITHOUT_STATE};
 use super::ring::SavedRing;
+use crate::preflight::Refused;
 use homing_cluster::state::{self, SavedUsers, Setup, Unread};
 use homing_core::Wall;
 use homing_core::state::{Change, Head, Listed, Saved, SavedBackend, follow};
 use homing_core::words::counted;
-use homing_os::store::FileKind;
+use homing_os::privileges::Account;
+use homing_os::store::{DefaultFolder, FileKind};
 use homing_os::{clock, known_names, privileges};
 use homing_proxy::config::own_certificate_file;
 use homing_settings::{Config, key};
@@ -259,23 +261,39 @@ pub(super) fn differences(
     gone
 }
 
-/// Before the process becomes the user of the settings.
-pub(super) fn prepare(settings: &Config) {
-    let user = settings.user.as_deref();
-    // An unknown user is reported when the process should become that.
-    let who = user.and_then(|user| privileges::account(user, settings.group.as_deref()).ok());
-    let uid = who.as_ref().map(|who| who.uid.as_raw());
-    prepare_for(settings, uid, who.map(|who| who.gid.as_raw()));
+/// Decides on `state_path` at a start, and logs what is lost without one. `who`: whom the process becomes.
+///
+/// # Errors
+/// The default cannot be written, and a standby needs it.
+pub(super) fn choose_path(settings: &mut Config, who: Option<&Account>) -> Result<(), Refused> {
+    match faults::drop_unusable_state(settings, who) {
+        Some(no_state) if no_state.is_needed => return Err(Refused::config(no_state)),
+        Some(no_state) => tracing::warn!("{no_state}"),
+        None if settings.state_path.is_none() => {
+            tracing::info!("state: none is kept, since state_path is empty. {WITHOUT_STATE}");
+        }
+        None => {}
+    }
+    Ok(())
 }
 
-/// As [`prepare`], for a known user.
-pub(super) fn prepare_for(settings: &Config, uid: Option<u32>, gid: Option<u32>) {
-    let ids = match (uid, gid) {
-        (Some(uid), Some(gid)) if privileges::is_root() => {
-            Some((Uid::from_raw(uid), Gid::from_raw(gid)))
-        }
-        _ => None,
+/// Makes the directory while the process may still be root, and reserves the file for this configuration.
+pub(super) fn prepare(settings: &mut Config, config_file: &Path, who: Option<&Account>) {
+    prepare_files(settings, who);
+    let (Some(folder), Some(path)) = (DefaultFolder::of_process(), &settings.state_path) else {
+        return;
     };
+    let reserved = folder.reserve(path, config_file);
+    // Without the link the state file shows its own faults.
+    if settings.has_default_state_path && reserved.is_ok() {
+        // Another proxy may have been faster.
+        settings.state_path = Some(folder.state_path(config_file));
+    }
+}
+
+fn prepare_files(settings: &Config, who: Option<&Account>) {
+    let who = who.filter(|_| privileges::is_root());
+    let ids = who.map(|who| (who.uid, who.gid));
     let files = [
         settings
             .state_store()
@@ -287,7 +305,7 @@ pub(super) fn prepare_for(settings: &Config, uid: Option<u32>, gid: Option<u32>)
     ];
     for file in files.iter().flatten() {
         if let Err(error) = file.prepare(ids) {
-            tracing::warn!("state: the place of {file} is not ready: {error}");
+            tracing::warn!("state: the directory of {file} cannot be prepared: {error}");
         }
     }
 }

@@ -23,11 +23,11 @@ use homing_settings::{Config, Listener, Sockets};
 /// Takes over, and directs until told to stop.
 pub(super) fn run_as_successor(
     args: &RunOptions,
-    settings: Config,
+    mut settings: Config,
     mut old: OldProcess,
     level: Level,
 ) -> Result<(), Refused> {
-    let ready = get_ready(args, &settings, &mut old);
+    let ready = get_ready(args, &mut settings, &mut old);
     let Prepared {
         mut plan,
         map_file,
@@ -85,7 +85,7 @@ struct Prepared {
 /// Everything that may fail, while the other process serves on.
 fn get_ready(
     args: &RunOptions,
-    settings: &Config,
+    settings: &mut Config,
     old: &mut OldProcess,
 ) -> Result<Prepared, Refused> {
     let running = std::env::current_exe().unwrap_or_default();
@@ -94,8 +94,14 @@ fn get_ready(
         "upgrade: the new program is {}, version {version}",
         running.display()
     );
+    let who = faults::account(settings).map_err(Refused::config)?;
+    state::choose_path(settings, who.as_ref())?;
     // The keeper finds out what is wrong with new listeners.
     prepare(args, settings, &[], false)?;
+    if settings.state_path.is_some() {
+        state::prepare(settings, &args.file, who.as_ref());
+    }
+    let settings = &*settings;
     drop_privileges(settings)?;
     let map_file = faults::map_file(settings)?;
     let proxy_files = serves_mail(settings).then(|| ProxyFiles::read(settings));

@@ -13,7 +13,7 @@ use nix::unistd::{AccessFlags, Gid, Uid, faccessat, fchown};
 use super::{SERVICE_DIRECTORIES, Store, StoredFile};
 
 /// The directory that dist/homing.service makes.
-const OF_THE_UNIT: &str = "/var/lib/homing";
+pub(super) const OF_THE_UNIT: &str = "/var/lib/homing";
 
 impl Store {
     /// Whether the directory exists.
@@ -84,7 +84,8 @@ impl StoredFile {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => false,
             Err(error) => return Err(error),
         };
-        let Some((uid, gid)) = ids.filter(|_| made || is_the_services(parent)) else {
+        let is_handed_over = made || is_the_services(parent) || is_unused(parent);
+        let Some((uid, gid)) = ids.filter(|_| is_handed_over) else {
             return Ok(());
         };
         give(parent, libc::O_DIRECTORY, (uid, gid))?;
@@ -95,7 +96,14 @@ impl StoredFile {
     }
 }
 
-fn is_the_services(directory: &Path) -> bool {
+/// Whether `directory` is the one of the packages, and still root's and empty.
+pub(super) fn is_unused(directory: &Path) -> bool {
+    directory == Path::new(OF_THE_UNIT)
+        && std::fs::metadata(directory).is_ok_and(|meta| meta.uid() == 0)
+        && std::fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_none())
+}
+
+pub(super) fn is_the_services(directory: &Path) -> bool {
     std::env::var_os(SERVICE_DIRECTORIES)
         .is_some_and(|own| std::env::split_paths(&own).any(|own| own == directory))
 }

@@ -4,9 +4,11 @@
 //! | module | what it does |
 //! |---|---|
 //! | `folder` | creates the directory, and finds what is wrong with it |
+//! | `default` | the state file of a configuration that names none |
 //! | `background` | writes a small file for a thread that must not wait for the disk |
 
 mod background;
+mod default;
 mod folder;
 
 use std::ffi::OsStr;
@@ -17,6 +19,7 @@ use std::path::{Path, PathBuf};
 use std::{env, fmt};
 
 pub use background::BackgroundWriter;
+pub use default::DefaultFolder;
 
 use crate::files::{self, Leftover};
 

@@ -80,7 +80,7 @@ pub fn describe_problems(problems: &[Problem]) -> Vec<String> {
 
 /// Collects problems while one file is read; knows where its lines begin.
 pub(crate) struct Problems<'a> {
-    file: &'a Path,
+    pub(crate) file: &'a Path,
     text: &'a str,
     /// Offsets of the lines.
     lines: Vec<usize>,

@@ -56,6 +56,10 @@ pub(crate) fn resolve(
     sockets: &Sockets,
     problems: &mut Problems<'_>,
 ) -> Config {
+    s.has_default_state_path = document.place(key::state_path).is_none();
+    if s.has_default_state_path {
+        s.state_path = network.default_state_path(problems.file);
+    }
     if let Some(store) = s.state_store().or_else(Store::of_service) {
         let file = store.file(FileKind::SEARCH_DOMAINS);
         if let Err(error) = network.recall_names(file.path()) {

@@ -44,6 +44,8 @@ macro_rules! declare_settings {
             pub has_lmtp_backend_timeout: bool,
             /// The file sets `director_max_parallel_moves`, which then also limits the moves of users who wait.
             pub has_move_limit: bool,
+            /// The file does not set `state_path`. A start drops the default if it cannot be written.
+            pub has_default_state_path: bool,
             /// The renamed settings that the file has under their older names.
             pub older_names: Vec<&'static str>,
             /// How many `[[listener]]` tables the file has. One table can make several of `listeners`.
@@ -89,6 +91,7 @@ macro_rules! declare_settings {
                     has_usual_checks: false,
                     has_lmtp_backend_timeout: false,
                     has_move_limit: false,
+                    has_default_state_path: true,
                     older_names: Vec::new(),
                     listener_tables: 0,
                     tags: Vec::new(),
@@ -104,6 +107,7 @@ macro_rules! declare_settings {
                 $(if Reload::$reload != Reload::Live {
                     self.$name.clone_from(&running.$name);
                 })*
+                self.has_default_state_path = running.has_default_state_path;
                 self.own_member = running.own_member;
                 self.proxy_names.clone_from(&running.proxy_names);
                 self.backend_services.clone_from(&running.backend_services);

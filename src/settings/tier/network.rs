@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket}
 use std::path::{Path, PathBuf};
 
 use homing_os::resolver;
+use homing_os::store::DefaultFolder;
 use homing_wire::dns_name::DnsName;
 use homing_wire::named_member::DamagedLine;
 use ipnet::IpNet;
@@ -18,6 +19,11 @@ pub trait Network: Sync {
     /// All addresses of a host name, in any order; may block. Errors: what the resolver says. Its kind is
     /// `NotFound` if the name surely has no address, and `InvalidData` if only a wildcard answers for it.
     fn addresses(&self, host: &str) -> io::Result<Vec<IpAddr>>;
+
+    /// The `state_path` of a configuration file that sets none.
+    fn default_state_path(&self, _config_file: &Path) -> Option<PathBuf> {
+        None
+    }
 
     /// Takes over the search domains that an earlier process has saved in `file`. Errors: a line is damaged.
     fn recall_names(&self, _file: &Path) -> Result<(), DamagedLine> {
@@ -112,6 +118,10 @@ impl Network for Anything {
 pub struct SystemNetwork;
 
 impl Network for SystemNetwork {
+    fn default_state_path(&self, config_file: &Path) -> Option<PathBuf> {
+        Some(DefaultFolder::of_process()?.state_path(config_file))
+    }
+
     fn addresses(&self, host: &str) -> io::Result<Vec<IpAddr>> {
         // The C library would read `10.2.0.011` as 10.2.0.9.
         if let Some(address) = crate::grammar::address::parse_address(host) {

@@ -259,7 +259,7 @@ fn check_standby(tag: &WrittenTag, config: &Config, problems: &mut Problems<'_>)
         error(what, &accepted);
     }
     if config.state_path.is_none() {
-        let what = "state_path is not set: after a restart a failover would be forgotten";
+        let what = "state_path is empty: after a restart a failover would be forgotten";
         let accepted = "state_path = \"/var/lib/homing/state\" above the first table";
         error(what.to_owned(), accepted);
     }

@@ -29,7 +29,6 @@ impl Hardened {
         let example = homing(&["config", "example", "hardened.toml"], "").ok();
         let example = example
             .replace("/etc/homing", &text(dir.path()))
-            .replace("/var/lib/homing", &text(&dir.path().join("var")))
             .replace("\"homing\"", &format!("{user:?}"))
             .replace("10.1.0.2 10.1.0.3 10.1.0.4", "127.0.0.1");
         let (site, authority) = (

@@ -62,8 +62,9 @@ fn inode() -> u64 {
 }
 
 #[test]
-fn other_tests_leave_the_socket_of_this_machine_alone() {
+fn other_tests_leave_the_socket_and_the_state_of_this_machine_alone() {
     assert_eq!(std::env::var(VARIABLE).as_deref(), Ok(""));
+    assert_eq!(std::env::var("STATE_DIRECTORY").as_deref(), Ok(""));
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use homing_kit::e2e::service::NO_DEFAULT_STATE;
 use homing_kit::manual::{self, block, blocks, dovecot_block};
 
 use crate::interop::director::everyday::everything_reaches_one_backend;
@@ -235,7 +236,7 @@ fn the_file_to_include_is_enough_24() {
 fn here(block: &str, dovecot: &Dovecot, settings: &Path, address: Ipv4Addr) -> String {
     let version = dovecot.version();
     let service = format!(
-        "{} dovecot-service --config {}",
+        "{NO_DEFAULT_STATE} {} dovecot-service --config {}",
         dovecot.homing(),
         settings.display()
     );

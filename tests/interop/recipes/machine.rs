@@ -83,7 +83,9 @@ pub fn start_homing(pieces: &[&str]) -> Homing {
         tables += &piece[first_table..];
     }
     fs::write(site.config(), settings + &tables).expect("a configuration file");
-    let command = site.command();
+    let mut command = site.command();
+    // The machine has its own /var/lib.
+    command.env_remove("STATE_DIRECTORY");
     Homing::start(site, command)
 }
 

@@ -31,7 +31,7 @@ fn install_files(block: &str, address: Ipv4Addr) {
         let path = format!("/{}", path.replace('*', "example.org"));
         let has = |word: &str| name.split('_').any(|part| part == word);
         let text = match name {
-            "path" | "state_path" => continue,
+            "path" => continue,
             "http_tokens" => monitoring::tokens(),
             "username_alias_file" => "sales ann\n".to_owned(),
             "user_map" => format!("* {}\n", first_tag(block)),

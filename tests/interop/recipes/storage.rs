@@ -73,8 +73,7 @@ fn storage_check() -> String {
 fn start_proxy(host: u8) -> Homing {
     let mut settings = block("docs/start/three-proxies.md", "toml", "proxies =")
         .replace("*:24", &format!("10.1.0.{host}:24"))
-        .replace("127.0.0.1:", &format!("127.0.0.{host}:"))
-        .replace("/var/lib/homing", &format!("/var/lib/homing-{host}"));
+        .replace("127.0.0.1:", &format!("127.0.0.{host}:"));
     for (kind, port) in [("imap", 143), ("ring", 9090), ("health", 9092)] {
         let line = format!("type = \"{kind}\"");
         settings = settings.replace(

@@ -18,7 +18,7 @@ pub mod published;
 mod scripted_auth;
 pub mod seat;
 mod secrets;
-mod service;
+pub mod service;
 mod site;
 mod smtp_sink;
 mod stub_auth;

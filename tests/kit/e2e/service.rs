@@ -7,6 +7,9 @@ use std::path::{Path, PathBuf};
 use super::director::DirectorKind;
 use super::dovecot::Version;
 
+/// Stands before the program of a service. Dovecot's master clears the environment, so Homing would use /var/lib/homing.
+pub const NO_DEFAULT_STATE: &str = "/usr/bin/env STATE_DIRECTORY=";
+
 /// The block for the end of a proxy's configuration, as docs/appendix/dovecot-service.md tells an
 /// operator to write it. `homing`: path of the program, as Dovecot sees it.
 pub fn block(
@@ -18,7 +21,7 @@ pub fn block(
     ring: &str,
 ) -> String {
     let executable = format!(
-        "  executable = {homing} dovecot-service --config {}\n",
+        "  executable = {NO_DEFAULT_STATE} {homing} dovecot-service --config {}\n",
         settings.display()
     );
     let (before, head) = match (kind, version) {

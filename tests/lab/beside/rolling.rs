@@ -105,3 +105,24 @@ fn a_tier_upgrades_and_goes_back_with_its_sessions_and_state() {
         }
     }
 }
+
+#[test]
+fn a_proxy_without_state_path_upgrades_to_the_default_and_goes_back() {
+    let builder = Tier::builder().proxies(1).imap_backends(2);
+    let mut tier = builder.start_with(|site, _| {
+        put(&released(), &site.path("homing"));
+        let mut command = run_installed(&site);
+        command.env("STATE_DIRECTORY", site.path("kept"));
+        Line::begin(site, command)
+    });
+    let mut sessions = log_in_twice(&tier, 0);
+    let backend = tier.backend(1);
+    let line = &mut tier.proxies[0];
+    upgrade_to(HOMING, line);
+    output_of(&line.site, &format!("backend weight {backend} 37"));
+    assert!(line.site.path("kept/state").exists());
+    assert_alive(&mut sessions);
+    upgrade_to(&released(), line);
+    assert!(output_of(&line.site, "dump").contains("vhosts = 37"));
+    assert_alive(&mut sessions);
+}

@@ -104,11 +104,8 @@ fn the_admin_socket_is_one_by_any_path() {
 #[test]
 fn backends_and_users_outlive_a_power_cut_after_an_import() {
     let imported = import_text("t", HEAD).expect("an import");
-    let package: toml::Table = include_str!("../../../dist/homing.toml")
-        .parse()
-        .expect("TOML");
     let table: toml::Table = imported.toml.parse().expect("TOML");
-    assert_eq!(table["state_path"], package["state_path"]);
+    assert_eq!(table["state_path"].as_str(), Some("/var/lib/homing/state"));
 }
 
 /// Dovecot's master hands them over, and knows no networks.

@@ -63,7 +63,9 @@ fn paste(block: &str, file: &str) -> String {
 
 /// Why the file does not load, or lacks a setting of the block: a listener may have taken it for its own.
 fn fault(block: &str, file: &str) -> Option<String> {
-    if let Err(problems) = parse(Path::new("page"), file, &Lab, &Sockets::FromSettings) {
+    // The default, which `Lab` lacks. So no example may set it.
+    let with_state = format!("state_path = '/var/lib/homing/state'\n{file}");
+    if let Err(problems) = parse(Path::new("page"), &with_state, &Lab, &Sockets::FromSettings) {
         return Some(format!("{problems:?}"));
     }
     let meant: toml::Table = toml::from_str(block).expect("TOML");

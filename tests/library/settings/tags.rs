@@ -91,7 +91,7 @@ fn a_wrong_table_is_named_with_line_cause_and_remedy() {
         assert!(told.len() == 1 && is_right(&told[0]), "{text}: {told:?}");
     }
     let told = lines(&read("[[tag]]\nname = 'pair'\nstandby = '10.2.0.32'").unwrap_err());
-    assert!(told[0].starts_with("t.toml:4: tag.standby: state_path is not set"));
+    assert!(told[0].starts_with("t.toml:4: tag.standby: state_path is empty"));
 }
 
 /// The tag's backends may have been added by a command.

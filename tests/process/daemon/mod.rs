@@ -2,6 +2,7 @@
 
 pub mod check;
 pub mod clocks;
+mod default_state;
 pub mod environment;
 pub mod log_format;
 pub mod sandbox;

@@ -21,6 +21,7 @@ use homing::daemon::signals::{ControlSource, Notice, block};
 use homing::daemon::sockets::{BindClass, bind, is_fifo, is_listening};
 use homing::settings::{ListenAddress, Listener, ListenerKind};
 use homing::wire::log::{FATAL, INFO};
+use homing_kit::e2e::service::NO_DEFAULT_STATE;
 use homing_kit::networks::Network;
 use homing_kit::standalone::wait_for as eventually;
 use homing_kit::{HOMING as PROGRAM, child};
@@ -285,7 +286,7 @@ fn a_reload_of_the_service_keeps_what_the_master_decided() {
     let settings = place.path().join("homing.toml");
     fs::write(&settings, "director_mail_servers = \"10.2.0.1\"\n").unwrap();
     let body = format!(
-        "  executable = {PROGRAM} dovecot-service --cores 1 --config {}\n  process_min_avail = 1\n\
+        "  executable = {NO_DEFAULT_STATE} {PROGRAM} dovecot-service --cores 1 --config {}\n  process_min_avail = 1\n\
          \x20 client_limit = 300\n  unix_listener login/director {{\n    mode = 0666\n  }}\n",
         settings.display()
     );
@@ -337,7 +338,7 @@ fn http_listeners_of_the_master_are_served() {
     let text = format!("director_mail_servers = \"10.2.0.1\"\nhttp_tokens = {tokens:?}\n");
     fs::write(&settings, text).unwrap();
     let body = format!(
-        "  executable = {PROGRAM} dovecot-service --cores 1 --config {}\n  process_min_avail = 1\n\
+        "  executable = {NO_DEFAULT_STATE} {PROGRAM} dovecot-service --cores 1 --config {}\n  process_min_avail = 1\n\
          \x20 client_limit = 300\n  unix_listener login/director {{\n    mode = 0666\n  }}\n\
          \x20 unix_listener director-http {{\n    mode = 0600\n  }}\n\
          \x20 inet_listener tcp-http {{\n    address = {address}\n    port = 18080\n  }}\n",

@@ -18,7 +18,7 @@ fn listeners_are_found_wherever_the_master_puts_them() {
     for first in ["7", "8", "9", "12"] {
         let place = tempfile::tempdir().unwrap();
         let settings = place.path().join("homing.toml");
-        let text = "director_mail_servers = '10.2.0.1'\nuser = 'nobody'\nkick_service = 'none'\n\
+        let text = "director_mail_servers = '10.2.0.1'\nuser = 'nobody'\nkick_service = 'none'\nstate_path = ''\n\
                     [[listener]]\ntype = 'health'\naddress = '127.0.0.1:9092'\n";
         fs::write(&settings, text).unwrap();
         let mut master = Command::new("python3")

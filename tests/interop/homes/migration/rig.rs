@@ -143,8 +143,8 @@ fn follow_manual(mut own: standalone::Site, proxy: &Member<'_>) -> standalone::S
     )
     .replace("10.2.0.11", &old.to_string())
     .replace("10.2.0.21", &format!("{first}-{last}"))
-    .replace("/etc/homing/", &directory)
-    .replace("/var/lib/homing/", &directory);
+    .replace("/etc/homing/", &directory);
+    own.change("state_path", &format!("{:?}", own.path("state")));
     for line in recipe.lines().filter(|line| !line.starts_with('#')) {
         let (key, value) = line.split_once(" = ").expect("a setting");
         own.change(
