@@ -1,6 +1,7 @@
 //! When users are forgotten (docs/protocol/login.md, expiry).
 
 use crate::Wall;
+use homing_wire::upgrade_state::StoredHorizon;
 
 /// Bits in which an entry of the user table keeps for how long a refresh has not been announced.
 pub(crate) const UNANNOUNCED_BITS: u32 = 4;
@@ -14,6 +15,43 @@ pub(crate) const MAX_UNANNOUNCED: u64 = (1 << UNANNOUNCED_BITS) - 1;
 pub struct Expiry {
     expire: u64,
     near: u64,
+    horizon: Horizon,
+}
+
+/// The times at which expiry stands still unless the other proxy of two is heard again. They are deadlines, so they hold
+/// also if the ring's thread is late.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Horizon {
+    /// No user expires later. The other proxy doubts all users who have expired by then.
+    pub expiry: Wall,
+    /// No user comes near its expiry later. The other proxy expires no others.
+    pub doubt: Wall,
+}
+
+impl Horizon {
+    /// Expiry follows the clock.
+    pub const NONE: Horizon = Horizon {
+        expiry: Wall(u64::MAX),
+        doubt: Wall(u64::MAX),
+    };
+}
+
+impl From<Horizon> for StoredHorizon {
+    fn from(Horizon { expiry, doubt }: Horizon) -> StoredHorizon {
+        StoredHorizon {
+            expiry: expiry.0,
+            doubt: doubt.0,
+        }
+    }
+}
+
+impl From<StoredHorizon> for Horizon {
+    fn from(StoredHorizon { expiry, doubt }: StoredHorizon) -> Horizon {
+        Horizon {
+            expiry: Wall(expiry),
+            doubt: Wall(doubt),
+        }
+    }
 }
 
 /// A weak user outlives its expiry by this many seconds, so that a confirmation that is still on
@@ -28,7 +66,19 @@ impl Expiry {
         Expiry {
             expire,
             near: (expire / 10).clamp(3, 30),
+            horizon: Horizon::NONE,
         }
+    }
+
+    /// The same times, which stand still at `horizon`.
+    #[must_use]
+    pub fn until(self, horizon: Horizon) -> Expiry {
+        Expiry { horizon, ..self }
+    }
+
+    /// See [`Horizon`].
+    pub fn horizon(self) -> Horizon {
+        self.horizon
     }
 
     /// The expiry times with fencing. A proxy that is cut off serves for 30 s more, and may know a refresh that is 15 s
@@ -59,13 +109,13 @@ impl Expiry {
 
     /// Whether a user refreshed at `stamp` is forgotten at `now`.
     pub fn is_over(self, stamp: Wall, now: Wall) -> bool {
-        stamp.0 + self.expire <= now.0
+        stamp.0 + self.expire <= now.min(self.horizon.expiry).0
     }
 
     /// Whether a user refreshed at `stamp` is so near its end that another proxy, whose clock
     /// runs a little ahead, may have forgotten it.
     pub fn is_near(self, stamp: Wall, now: Wall) -> bool {
-        stamp.0 + self.expire.saturating_sub(self.near) < now.0
+        stamp.0 + self.expire.saturating_sub(self.near) < now.min(self.horizon.doubt).0
     }
 
     /// The earliest time stamp that is not near its end.
@@ -79,6 +129,6 @@ impl Expiry {
     }
 
     pub(crate) fn is_weak_over(self, stamp: Wall, now: Wall) -> bool {
-        stamp.0 + self.expire + WEAK_EXTRA <= now.0
+        stamp.0 + self.expire + WEAK_EXTRA <= now.min(self.horizon.expiry).0
     }
 }

@@ -21,11 +21,13 @@
 //! | [`admission`] | how many new users are let in |
 //! | [`snapshot`] | what every lookup reads: backends, rings, ring state |
 //! | [`expiry`] | when a user is forgotten |
+//! | [`half`] | whom one of two proxies serves while it does not hear the other |
 //! | [`users`] | the user table: who lives where, since when, in which state |
 //! | [`lookup`] | what an auth reply asks for, and how the answer is written |
 //! | [`parking`] | lookups that must wait |
 //! | [`ring`] | the machine of the proxy ring |
 //! | [`records`] | suspensions, failovers, bans and locators, which all proxies keep |
+//! | `removals` | proxies whose removal outranks the settings |
 //! | `stamp` | which of two changes is the later one |
 //! | `future` | what a time in the future counts as |
 //! | [`bans`] | which networks are banned |
@@ -68,6 +70,7 @@ pub mod expiry;
 pub mod failures;
 pub mod findings;
 mod future;
+pub mod half;
 pub mod hash_ring;
 pub mod health;
 pub mod home_records;
@@ -89,6 +92,7 @@ pub mod records;
 pub mod registry;
 pub mod regular_users;
 pub mod rejected_logins;
+mod removals;
 pub mod renamed;
 pub mod ring;
 pub mod sessions;

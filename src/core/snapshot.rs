@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::expiry::Expiry;
+use super::half::Half;
 use super::hash_ring::HashRing;
 use super::pairs::PairRole;
 use super::{BackendSlot, TagId, UserHash, UserKey, Wall};
@@ -15,6 +16,7 @@ use crate::locators::Locators;
 use crate::placement_rules::RulesGate;
 use crate::records::Records;
 use crate::user_hash::Template;
+use crate::users::Entry;
 use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{Drain, MINOR};
@@ -71,14 +73,16 @@ pub struct BackendState {
 pub type TagIds = HashMap<Box<[u8]>, TagId, ahash::RandomState>;
 
 /// One immutable state of everything that lookups share.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Snapshot {
     /// Counts up with every published snapshot.
     pub generation: u64,
     /// The ring was complete at least once since start.
     pub handshaked: bool,
-    /// All proxies agree on the backends.
+    /// All proxies agree on the backends, or this one is a half.
     pub synced: bool,
+    /// This proxy is one of two, serves without the other, and changes nobody's place.
+    pub half: Option<Half>,
     /// Some proxy has lost a neighbour, and no other has taken its place as far as we know. Lookups go on.
     pub open: bool,
     /// When `synced` last changed; `None`: never.
@@ -208,6 +212,13 @@ impl Snapshot {
     /// The hash ring's backend for a user; `None` when its tag has no usable backend.
     pub fn choose(&self, key: UserKey) -> Option<BackendSlot> {
         self.rings.get(usize::from(key.tag.0))?.lookup(key.hash)
+    }
+
+    /// Whether this proxy is a half, and the other one may have this user elsewhere. `known`: the user's live entry.
+    #[inline]
+    pub(crate) fn half_doubts(&self, known: Option<&Entry>, key: UserKey) -> bool {
+        let half = self.half.as_ref();
+        half.is_some_and(|half| half.doubts(known, key, self))
     }
 
     /// Whether `slot` names a backend.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::backends::{Backend, BackendError, Backends, NewBackend};
-use super::expiry::Expiry;
+use super::expiry::{Expiry, Horizon};
 use super::future::at_most_now;
 use super::hash_ring::{HashRing, Usable};
 use super::home_records::HomeRecords;
@@ -63,7 +63,7 @@ pub struct SnapshotBuilder {
     drains: Arc<[Drain]>,
     records: Arc<Records>,
     home_records: Arc<HomeRecords>,
-    /// The next snapshot has other home records, or other flushes. Its backends need not be rebuilt for that.
+    /// The next snapshot has other home records, flushes or expiry times. Its backends need not be rebuilt for that.
     has_news_beside_backends: bool,
     homes: HomesState,
     standbys: Standbys,
@@ -351,10 +351,17 @@ impl SnapshotBuilder {
 
     /// Replaces the expiry times, and returns whether they have changed. Replies to lookups keep the configured time.
     pub(super) fn set_expiry(&mut self, expiry: Expiry) -> bool {
+        self.replace_expiry(expiry.until(self.expiry.horizon()))
+    }
+
+    /// Replaces the horizon of expiry, and returns whether it has changed.
+    pub(super) fn set_horizon(&mut self, horizon: Horizon) -> bool {
+        self.replace_expiry(self.expiry.until(horizon))
+    }
+
+    fn replace_expiry(&mut self, expiry: Expiry) -> bool {
         let is_new = std::mem::replace(&mut self.expiry, expiry) != expiry;
-        if is_new {
-            self.shown = None;
-        }
+        self.has_news_beside_backends |= is_new;
         is_new
     }
 
@@ -371,6 +378,7 @@ impl SnapshotBuilder {
             generation: self.generation,
             handshaked: standing.handshaked,
             synced: standing.synced,
+            half: None,
             open: standing.open,
             sync_since: standing.sync_since,
             alone: standing.alone,

@@ -22,8 +22,12 @@ pub struct Split {
     pub unreached: BTreeSet<MemberId>,
     /// The proxies that answer, and do not let this one in.
     pub rejections: BTreeMap<MemberId, Rejection>,
-    /// An authenticated majority refuses it, so it serves no clients.
+    /// An authenticated majority refuses it, or it was removed, so it serves no clients.
     pub is_excluded: bool,
+    /// The proxy at which an operator has removed this one.
+    pub removed_by: Option<MemberId>,
+    /// The proxy that this one has removed, and that has removed this one. The lower of the two stays.
+    pub mutual_removal: Option<MemberId>,
 }
 
 impl Split {

@@ -159,6 +159,8 @@ names! {
     Vec<WaitingCommand>: "waiting commands",
     Vec<FlushPace>: "paced flushes",
     RingKnowledge: "ring",
+    PartnerKnowledge: "partner",
+    StoredHorizon: "horizon",
     Vec<crate::ring::RulesLine>: "placement rules",
     Vec<StoredEvent>: "events",
     crate::ring::SavedVotes: "votes",
@@ -393,6 +395,35 @@ pub struct RingKnowledge {
     pub leftovers_until: u64,
     /// A proxy of the ring serves deliveries or commands, so planned moves must ask first.
     pub has_tasks: bool,
+    /// This goes in a section of its own. `None`: fencing was off.
+    #[serde(skip)]
+    pub partner: Option<PartnerKnowledge>,
+}
+
+/// What a fenced proxy knew of the other one of two.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartnerKnowledge {
+    /// The proxy that may be serving as a half.
+    pub running: Option<SocketAddr>,
+    /// The proxy that has said GOODBYE, or has not started yet.
+    pub stopped: Option<SocketAddr>,
+    /// This proxy may go on alone.
+    pub may_be_half: bool,
+    /// This proxy has been going on alone.
+    pub is_half: bool,
+    /// How far users may expire. `None`: no contact has limited that yet.
+    pub horizon: Option<StoredHorizon>,
+    /// The hosts hash that both proxies have. `None`: a change is not confirmed.
+    pub confirmed_hosts: Option<u32>,
+}
+
+/// The times at which expiry stands still at one of two proxies, in seconds of the wall clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredHorizon {
+    /// No user expires later.
+    pub expiry: u64,
+    /// No user comes near its expiry later.
+    pub doubt: u64,
 }
 
 /// The process that has written a file of [`SavedVotes`](crate::ring::SavedVotes). By it the next one finds out whether
@@ -653,6 +684,7 @@ mod tests {
         };
         assert_in_frame(GOLDEN_LATE, &vec![command]);
         let knowledge = RingKnowledge {
+            partner: None,
             me: proxy(1),
             proxies: vec![proxy(1), proxy(2)],
             unreachable: vec![proxy(2)],

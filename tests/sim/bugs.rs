@@ -45,6 +45,10 @@ pub enum Bug {
     NoSweep,
     /// A proxy serves for longer than its lease.
     LeaseOutlived,
+    /// A half goes on sweeping by its clock.
+    HalfExpiresUser,
+    /// A half carries out a move.
+    HalfMovesUser,
     /// A roll call that has overtaken the user table counts like any other.
     ReverseCallConfirms,
     /// A joining proxy says DONE before it has the table.

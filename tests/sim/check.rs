@@ -127,7 +127,7 @@ impl World {
     }
 
     /// S5, after a sweep of all shards: who was not refreshed is gone. A pass takes 10 s; a user that is
-    /// being confirmed stays for 30 s, one that is being moved for 32 s.
+    /// being confirmed stays for 30 s, one that is being moved for 32 s. One of two proxies expires nobody beyond their last contact.
     pub fn check_expiry(&mut self, n: usize) {
         // Who stands still does not sweep.
         if self.bug.is_some() || self.options.faults.contains(&Fault::Pause) {
@@ -138,6 +138,7 @@ impl World {
         let Some(process) = self.nodes[n].process.as_ref() else {
             return;
         };
+        let wall = wall.min(process.sweep_horizon.0);
         let entries = process
             .table
             .shards

@@ -6,6 +6,7 @@ use homing_core::UserHash;
 use homing_core::ring::{Answer, Graceful, Input, Request, Ticket, TierCommand};
 use homing_wire::identity::BackendId;
 
+use crate::bugs::Bug;
 use crate::faults::Cure;
 use crate::node::{backend_ip, tag_name};
 use crate::options::{MS, SECOND};
@@ -116,6 +117,9 @@ impl World {
             false => Request::Command(command.clone()),
         };
         self.feed(n, Input::Request(ticket, &request));
+        if let (Some(Bug::HalfMovesUser), &TierCommand::Move(user, to)) = (self.bug, &command) {
+            self.move_in_half(n, user, to);
+        }
         let done = synced && self.refused != Some(ticket);
         if done {
             self.note_force(&command);

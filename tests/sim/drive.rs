@@ -3,6 +3,7 @@
 use std::mem;
 use std::sync::Arc;
 
+use homing_core::expiry::Horizon;
 use homing_core::ring::{ConnId, Event as RingEvent, Input, Kick, Output};
 use homing_core::users::SHARDS;
 use homing_wire::identity::BackendId;
@@ -49,7 +50,7 @@ impl World {
             homes: node.homes_file.as_deref(),
         };
         let options = Options {
-            fencing: self.options.fencing && !self.options.is_dovecot(n),
+            fencing: self.options.is_fenced(n),
             lacks_standby: self
                 .rules
                 .as_ref()
@@ -57,14 +58,14 @@ impl World {
             ..self.options.clone()
         };
         let mut process = Process::new(&options, me, &others, disk, clocks);
-        if let Some(memory) = memory {
-            memory.recall(&mut process, clocks.wall);
-        }
         if let Some(pod) = &mut node.pod {
             World::recall_pod(pod, me, self.more.next(), &mut process);
         }
         self.read_rules(n, &mut process);
         prepare(&mut process);
+        if let Some(memory) = memory {
+            memory.recall(&mut process, clocks.wall);
+        }
         if self.bug == Some(Bug::DoneAtOnce) {
             // Only the successor in an upgrade holds no DONE back.
             process.ring.restore_commands(Vec::new(), false);
@@ -348,8 +349,15 @@ impl World {
         let Some(process) = self.nodes[n].process.as_mut() else {
             return;
         };
-        let snapshot = Arc::clone(&process.table.snapshot);
+        let mut snapshot = Arc::clone(&process.table.snapshot);
+        if self.bug == Some(Bug::HalfExpiresUser) {
+            let expiry = snapshot.expiry.until(Horizon::NONE);
+            Arc::make_mut(&mut snapshot).expiry = expiry;
+        }
         let step = process.sweep_at;
+        if step == 0 {
+            process.sweep_horizon = snapshot.expiry.horizon().expiry;
+        }
         process.sweep_at = (step + 1) % SWEEP_STEPS;
         // Every pass has an order of its own.
         let later = step + self.beside.index(SWEEP_STEPS - step);

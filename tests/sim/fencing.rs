@@ -1,10 +1,10 @@
 //! Rings with `director_fencing`, and its promise: after a user's first login at a new backend, nothing more reaches the
 //! old one. No fault excuses anything here.
 
-use homing_core::UserHash;
 use homing_core::ring::{
     Answer, CommandError, Permission, RETRANSMIT, Request, RequestError, TierCommand,
 };
+use homing_core::{Mono, UserHash};
 use homing_wire::identity::BackendId;
 use homing_wire::time::nanos;
 
@@ -46,9 +46,9 @@ pub struct Leftover {
     until: u64,
 }
 
-impl World {
-    /// The world of a seed with fencing.
-    pub fn fenced(seed: u64, bug: Option<Bug>, print: bool) -> World {
+impl Options {
+    /// What a seed with fencing draws, and the numbers that follow.
+    pub fn fenced(seed: u64) -> (Options, Rng) {
         let mut rng = Rng::new(seed ^ 0xfe4c_ed00);
         let likely = rng.pick(&[15, 40, 80]);
         let faults = FAULTS.into_iter().filter(|_| rng.percent(likely)).collect();
@@ -77,6 +77,14 @@ impl World {
             proxied: 100,
             ..Options::draw(&mut rng)
         };
+        (options, rng)
+    }
+}
+
+impl World {
+    /// The world of a seed with fencing.
+    pub fn fenced(seed: u64, bug: Option<Bug>, print: bool) -> World {
+        let (options, rng) = Options::fenced(seed);
         let mut world = World::of(options, (rng, Rng::new(!seed)), bug, print);
         world.claims = Rng::new(seed.rotate_left(16) + 1);
         if !world.options.faults.is_empty() && Rng::new(seed.rotate_left(8) + 1).percent(30) {
@@ -104,16 +112,22 @@ impl World {
 
     /// After every input: what the ring thread and the mail threads do with the lease.
     pub fn follow_lease(&mut self, n: usize) {
-        if !self.options.fencing || self.options.is_dovecot(n) {
+        if !self.options.is_fenced(n) {
             return;
         }
         if !self.may_relay(n) {
-            self.abandon_sessions(n, self.lease_end(n));
+            let ended = self.lease_end(n).min(self.now);
+            self.abandon_sessions(n, ended);
+            if let Some(process) = self.nodes[n].process.as_mut() {
+                process.lease_end = ended;
+            }
         }
         let node = &self.nodes[n];
         let permission = node.process.as_ref().map(|it| it.ring.permission());
-        let Some(Permission::Leased(Some(until))) = permission else {
-            return;
+        let until = match permission {
+            Some(Permission::Leased(Some(until))) => until,
+            Some(Permission::Always) => Mono(u64::MAX / 2),
+            _ => return,
         };
         let late = match self.bug {
             Some(Bug::LeaseOutlived) => 30 * SECOND,
@@ -158,7 +172,7 @@ impl World {
 
     /// A session begins: no other backend may get anything of this user any more.
     pub fn check_promise(&mut self, user: usize, backend: BackendId) {
-        if !self.options.fencing || self.options.old.is_some() {
+        if !(0..self.options.proxies).all(|n| self.options.is_fenced(n)) {
             return;
         }
         let old = self
@@ -324,11 +338,6 @@ fn membership_changes_only_with_a_majority_that_remains_one() {
             refused(CommandError::LosesMajority),
         ),
         (0, TierCommand::RemoveProxy(ids[2]), Answer::Done),
-        (
-            0,
-            TierCommand::RemoveProxy(ids[1]),
-            refused(CommandError::LosesMajority),
-        ),
         (0, TierCommand::AddProxy(fourth), Answer::Done),
     ] {
         let what = format!("{command:?} at [{at}]");

@@ -114,7 +114,7 @@ impl World {
             .collect()
     }
 
-    /// One proxy behind a narrow link gets a new process. Returns the others.
+    /// One proxy behind a narrow link gets a new process. Returns the proxies that must keep their leases.
     fn rejoin_slowly(&mut self, is_upgrade: bool) -> Vec<usize> {
         let joiner = self.rng.index(self.options.proxies);
         self.topology.narrow.insert(joiner);
@@ -126,7 +126,9 @@ impl World {
             self.pass(pause);
             self.boot(joiner);
         }
-        (0..self.options.proxies).filter(|&n| n != joiner).collect()
+        (0..self.options.proxies)
+            .filter(|&n| is_upgrade || n != joiner)
+            .collect()
     }
 
     fn move_a_user_at(&mut self, n: usize) {

@@ -181,7 +181,7 @@ impl World {
             Some(bug) => self.spoil(bug, id, side, bytes),
             None => bytes,
         };
-        let bytes = self.age(id, bytes);
+        let bytes = self.age(id, self.as_previous_release(id, bytes));
         self.count_lines(id, side, &bytes);
         let Some(link) = self.links.get_mut(&id) else {
             return;
@@ -202,6 +202,25 @@ impl World {
             Some(process) => bug.rewrite(&bytes, who, &mut process.before),
             None => bytes,
         }
+    }
+
+    /// Towards a member that passes for release 1.4.0, and from it, both sides announce the level of that release.
+    fn as_previous_release(&self, id: LinkId, bytes: Vec<u8>) -> Vec<u8> {
+        let mut ends = self.links.get(&id).into_iter().flat_map(|link| &link.ends);
+        if !ends.any(|end| self.options.previous_release == Some(end.at.node)) {
+            return bytes;
+        }
+        let mut aged = Vec::with_capacity(bytes.len());
+        for line in bytes.split_inclusive(|byte| *byte == b'\n') {
+            match str::from_utf8(line)
+                .ok()
+                .filter(|line| line.starts_with("VERSION"))
+            {
+                Some(version) => aged.extend(version.replace("homing=21", "homing=20").bytes()),
+                None => aged.extend_from_slice(line),
+            }
+        }
+        aged
     }
 
     /// Towards a member that passes for Dovecot, and from it, both sides say Dovecot's version: then

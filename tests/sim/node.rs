@@ -78,6 +78,8 @@ pub struct Process {
     /// Steps of the present sweep, and the order of its parts.
     pub sweep_at: usize,
     pub sweep_order: [usize; SWEEP_STEPS],
+    /// Up to when users could expire as the present sweep began.
+    pub sweep_horizon: Wall,
     /// Since when a user is weak, and being killed, as seen from outside.
     pub flags: BTreeMap<UserKey, Flags>,
     /// When it has learnt that a user is on two backends. Such a user may be held from then on.
@@ -427,6 +429,7 @@ impl Process {
             kicks: BTreeMap::new(),
             flushes: BTreeMap::new(),
             sweep_at: 0,
+            sweep_horizon: Wall(0),
             sweep_order: std::array::from_fn(|part| part),
             flags: BTreeMap::new(),
             conflicts: BTreeSet::new(),

@@ -112,6 +112,8 @@ pub struct Options {
     pub forced_commands: bool,
     /// A member that passes for Dovecot's director of this minor version. It has no extensions, and so no fencing.
     pub old: Option<(usize, u32)>,
+    /// A member that passes for release 1.4.0 with its default settings: it has the ring's level 20, and no fencing.
+    pub previous_release: Option<usize>,
     /// Flush scripts of which some never end.
     pub scripts_hang: bool,
     /// Of a hundred kicks this many are never answered.
@@ -146,6 +148,11 @@ pub struct Options {
 impl Options {
     pub fn is_dovecot(&self, node: usize) -> bool {
         self.old.is_some_and(|(dovecot, _)| dovecot == node)
+    }
+
+    /// Whether this member runs with `director_fencing`.
+    pub fn is_fenced(&self, node: usize) -> bool {
+        self.fencing && !self.is_dovecot(node) && self.previous_release != Some(node)
     }
 
     pub fn draw(rng: &mut Rng) -> Options {
@@ -202,6 +209,7 @@ impl Options {
             max_parallel_moves: 100,
             has_move_limit: false,
             old: None,
+            previous_release: None,
             scripts_hang: false,
             unanswered_kicks: 0,
             bulk_commands: false,

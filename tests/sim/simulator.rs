@@ -23,6 +23,7 @@ mod faults;
 mod fencing;
 mod flood;
 mod flush;
+mod halves;
 mod heal;
 mod health_operator;
 mod health_threads;

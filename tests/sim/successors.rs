@@ -394,6 +394,48 @@ fn with_three(fencing: bool, scenario: impl FnOnce(&mut Cluster<'_>)) {
     assert_eq!(world.violation, None);
 }
 
+/// The second proxy of two gets a new process, which lacks the vote of the old one.
+#[test]
+fn of_two_a_holder_that_may_still_run_is_replaced_only_by_force() {
+    let mut world = world(true, Rng::new(1), false);
+    let mut cluster = Cluster::found(&mut world, 2, 100);
+    cluster.world.end_proxy(1, true);
+    let second = cluster.start(1, None);
+    cluster.await_whole(40);
+    cluster.assert_serving(&[0, second], 40);
+
+    cluster.separate(&[second]);
+    let third = cluster.start(1, None);
+    cluster.separate(&[second]);
+    cluster.assert_serving(&[0, second], 100);
+    assert_eq!(cluster.obstacle(third), Some(VoteObstacle::NotSeated));
+    let (before, user) = (cluster.world.stats.answered, cluster.world.new_user());
+    cluster.world.login(0, 0, user);
+    assert_eq!(cluster.world.stats.answered, before + 1);
+
+    cluster.world.end_proxy(second, false);
+    let removal = cluster.world.forced_removal(third);
+    assert_eq!(cluster.command(0, removal), Some(Answer::Done));
+    let addition = TierCommand::AddProxy(member(1));
+    assert_eq!(cluster.command(0, addition), Some(Answer::Done));
+    cluster.await_whole(60);
+    assert_eq!(cluster.world.violation, None);
+}
+
+#[test]
+fn a_lone_named_proxy_serves_on_while_it_gets_a_second_one() {
+    let mut world = world(true, Rng::new(1), false);
+    let mut cluster = Cluster::found(&mut world, 1, 100);
+    let addition = TierCommand::AddProxy(member(1));
+    assert_eq!(cluster.command(0, addition), Some(Answer::Done));
+    cluster.assert_serving(&[0], 60);
+    cluster.list.push(1);
+    cluster.start(1, None);
+    cluster.assert_serving(&[0], 10);
+    cluster.await_whole(30);
+    assert_eq!(cluster.world.violation, None);
+}
+
 #[test]
 fn a_graceful_rollout_fails_no_login_and_stalls_no_successor() {
     for fencing in [true, false] {

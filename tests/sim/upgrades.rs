@@ -3,14 +3,17 @@
 use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 use std::sync::Arc;
+use std::time::Duration;
 
-use homing_core::UserHash;
+use homing_core::records::RecordKind;
 use homing_core::ring::{
-    Answer, Graceful, Input, Permission, Request, RestoredRecords, Ticket, TierCommand,
+    Answer, Graceful, Input, LEASE, Permission, Request, RestoredRecords, Ticket, TierCommand,
     stored_locators,
 };
 use homing_core::users::{Home, shard_of};
+use homing_core::{Mono, UserHash};
 use homing_wire::identity::BackendId;
+use homing_wire::time::nanos;
 
 use crate::flush::busy;
 use crate::node::{Process, backend_ip};
@@ -30,6 +33,8 @@ const LONGEST_PAUSE: u64 = 6 * SECOND;
 /// From the end of a delivery until its user can log in at the new backend. A presumed lease would hold it for 32 s.
 const COMPLETED: u64 = 12 * SECOND;
 const STEP: u64 = 50 * MS;
+/// What a process gets that inherits no lease.
+const FIRST_LEASE: Duration = Duration::from_secs(10);
 
 /// What the old process tells the new one of the other proxies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,15 +107,29 @@ impl World {
         self.visit_lost(n);
         self.nodes[n].memory = Some(save(self, n));
         let is_drained = self.is_drained(n);
+        let now = self.nodes[n].clocks(self.now).mono;
         let old = self.nodes[n].process.as_mut().expect("it runs");
         let commands = old.ring.waiting_commands().to_vec();
         let drains = Arc::clone(&old.ring.snapshot().drains);
+        let snapshot = old.ring.snapshot();
         let records = RestoredRecords {
-            locators: stored_locators(old.ring.snapshot()),
+            locators: stored_locators(snapshot),
+            unsaved: snapshot
+                .records
+                .unsaved_lines(RecordKind::Removal)
+                .collect(),
+            horizon: Some(snapshot.expiry.horizon().into()),
             ..RestoredRecords::default()
         };
-        let permission = old.ring.permission();
-        let lease_end = old.lease_end;
+        // As in the frame of an upgrade, a lease lasts no longer than a new one.
+        let (lease, lease_end) = match old.ring.permission() {
+            Permission::Leased(until) => (
+                until.unwrap_or_default().min(now + LEASE),
+                old.lease_end.min(self.now + nanos(LEASE)),
+            ),
+            Permission::Excluded => (Mono(0), 0),
+            _ => (now + FIRST_LEASE, self.now + nanos(FIRST_LEASE)),
+        };
         let deliveries = old.table.deliveries.take();
         let votes = old.ring.saved_votes();
         let rules = old.ring.rules_lines();
@@ -129,10 +148,8 @@ impl World {
                 new.ring.recall_votes(votes);
             }
             new.ring.restore_commands(commands, is_drained);
-            if let Permission::Leased(until) = permission {
-                new.ring.restore_lease(until.unwrap_or_default());
-                new.lease_end = lease_end;
-            }
+            new.ring.restore_lease(lease);
+            new.lease_end = lease_end;
             new.ring.restore_rules(&rules, &mut new.table);
             if transferred != Transferred::Nothing {
                 new.ring.restore_knowledge(knowledge);

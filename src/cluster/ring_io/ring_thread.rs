@@ -110,7 +110,12 @@ impl Transfer for RingThread {
             let (events, _) = self.history.lock().events(0);
             writer.write(&Vec::from_iter(events.into_iter().map(StoredEvent::from)));
             match &*self.knowledge.borrow() {
-                Some(knowledge) => writer.write(knowledge),
+                Some(knowledge) => {
+                    writer.write(knowledge);
+                    if let Some(partner) = &knowledge.partner {
+                        writer.write(partner);
+                    }
+                }
                 None => return,
             }
         }
@@ -121,6 +126,11 @@ impl Transfer for RingThread {
 
     fn restore(restored: &mut RestoredRing, section: RawSection<'_>) -> bool {
         section.read_with(|knowledge| restored.knowledge = Some(knowledge))
+            || section.read_with(|partner| {
+                if let Some(knowledge) = &mut restored.knowledge {
+                    knowledge.partner = Some(partner);
+                }
+            })
             || section.read_with(|votes| restored.votes = Some(votes))
             || section.read_with(|events| restored.events = events)
             || section.read_with(|rules| restored.rules = rules)

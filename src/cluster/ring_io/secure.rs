@@ -18,7 +18,7 @@ impl<M: Machine> RingIo<M> {
         };
         match (self.machine.certificates(), conn.dialled) {
             (Some(certificates), Some(proxy)) => {
-                let name = self.machine.ring().member_names().remove(&proxy);
+                let name = self.machine.ring().members().name(proxy).cloned();
                 let subject = name.map_or(Subject::Address(conn.peer), Subject::Name);
                 let mut ask = Vec::new();
                 conn.link = RingTransport::ask(certificates, subject, &mut ask);

@@ -337,6 +337,8 @@ mod tests {
     fn fencing_has_its_lines() {
         let fenced = |lease_secs, present, awaited: &[_]| {
             let status = FencingStatus {
+                half_of: None,
+                stopped: None,
                 lease_secs,
                 present,
                 proxies: 3,

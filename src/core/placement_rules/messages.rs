@@ -58,6 +58,12 @@ pub enum Refusal {
     /// The others would resume by a new value of this setting beside this proxy's old sessions.
     #[error("{0} cannot change while this proxy is draining and still has clients. {STEPS}")]
     HasClients(String),
+    /// The other of two proxies cannot be asked whether it serves by the old value of this setting.
+    #[error(
+        "{0} cannot change while the other proxy is missing: start it, or run `homing proxy remove --force` if it is \
+         switched off"
+    )]
+    Half(String),
 }
 
 /// A log event about placement rules.

@@ -1,5 +1,5 @@
 //! Decisions that every proxy keeps until they are lifted, also on disk: suspended users, tags that have failed over,
-//! bans, and the addresses of named backends (docs/protocol/ring.md, records).
+//! bans, the addresses of named backends, and removed proxies (docs/protocol/ring.md, records).
 //!
 //! Each key has one state, and the later stamp wins. So proxies agree in whatever order the changes arrive.
 //!
@@ -43,16 +43,19 @@ pub enum RecordKind {
     Locator = 3,
     /// A tag's storage is not promoted at its primary. The key is the tag. See [`crate::promotion`].
     Promotion = 4,
+    /// A proxy is removed from the ring, whatever the settings say. The key is its address and port.
+    Removal = 5,
 }
 
 impl RecordKind {
     /// All kinds, by their numbers.
-    pub const ALL: [RecordKind; 5] = [
+    pub const ALL: [RecordKind; 6] = [
         RecordKind::Suspension,
         RecordKind::Failover,
         RecordKind::Ban,
         RecordKind::Locator,
         RecordKind::Promotion,
+        RecordKind::Removal,
     ];
 
     /// The kind with this number. `None`: a later release has added it.

@@ -36,6 +36,8 @@ use std::time::Duration;
 use super::backends::Backends;
 use super::members::{Members, TooManyMembers};
 use super::pairs::Standbys;
+use super::records::RecordKind;
+use super::removals::Removals;
 pub use super::snapshot::RingState;
 use super::snapshot::Snapshot;
 use super::snapshot_builder::SnapshotBuilder;
@@ -43,7 +45,7 @@ use super::state::SavedBackend;
 use super::{UserKey, Wall};
 use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Drain as DrainLine, MemberId};
+use homing_wire::ring::{Command, Drain as DrainLine, MemberId};
 use homing_wire::upgrade_state::RingKnowledge;
 
 mod backends;
@@ -80,7 +82,7 @@ pub use driver::{
     Request, RequestError, Resolved, Staying, Table, TagEvent, Ticket, TierCommand, Tls,
     VoteObstacle, check_drain, check_role,
 };
-pub use leases::{FencingStatus, RETRANSMIT};
+pub use leases::{FencingStatus, LEASE, RETRANSMIT};
 pub use locators::stored_locators;
 pub use rules::RulesStatus;
 pub use upgrade::{CommandsToTransfer, RecordsToTransfer, RestoredRecords};
@@ -136,7 +138,13 @@ pub struct Ring {
     interrupted: InterruptedCommands,
     /// What the process before knew of the others, until [`Input::Start`] uses it.
     restored: Option<RingKnowledge>,
-    /// An authenticated majority refused this proxy at the end of the last input.
+    /// The [`crate::records::Records::version_of`] the removals that the list follows.
+    removals_version: u64,
+    /// An operator has removed this proxy here, and waits for the others to follow.
+    has_removed_itself: bool,
+    /// Another process takes the sessions over.
+    has_successor: bool,
+    /// This proxy was removed, or an authenticated majority refused it, at the end of the last input.
     is_excluded: bool,
     /// [`Input::Leave`] has come.
     is_leaving: bool,
@@ -155,12 +163,21 @@ impl Ring {
         limits: Limits,
         now: Now,
     ) -> Result<Ring, TooManyMembers> {
+        let removals = Removals::of(builder.records());
+        let removals_version = builder.records().version_of(RecordKind::Removal);
+        let is_removed = |member: &MemberId| *member != me && removals.excludes(*member);
+        let (removed, others): (Vec<_>, Vec<_>) = others.into_iter().partition(is_removed);
         let mut members = Members::new(me, others)?;
         members.set_jitter(limits.jitter);
         let has_others = members.iter().len() > 1;
         // Others remember the numbers of the process before.
         let first_number = (limits.jitter ^ now.wall.0) as u32;
-        let mesh = Mesh::new(members, limits, first_number, now);
+        let mut mesh = Mesh::new(members, limits, first_number, now);
+        mesh.follow_removals(removals);
+        for member in removed {
+            mesh.log(Event::Notice(Notice::StaysRemoved(member)));
+            mesh.begin_notices(member, member.default_locator());
+        }
         Ok(Ring {
             tier: TierState::new(mesh, builder, first_number),
             backend_lines: BackendLines::new(has_others),
@@ -190,6 +207,9 @@ impl Ring {
             pace: TierPace::default(),
             interrupted: InterruptedCommands::default(),
             restored: None,
+            removals_version,
+            has_removed_itself: false,
+            has_successor: false,
             is_excluded: false,
             is_leaving: false,
         })
@@ -346,6 +366,11 @@ impl Ring {
                 self.is_leaving = true;
                 if let Some(rules) = &mut self.rules {
                     rules.stop(tier);
+                }
+                // Without fencing this proxy may start alone, so the other one must not count on its absence.
+                if tier.has_fencing() && !self.has_successor {
+                    let next_call = tier.barrier_start().first_roll_call as u32;
+                    tier.mesh.broadcast(&Command::Goodbye(next_call), None);
                 }
                 tier.mesh.leave();
             }

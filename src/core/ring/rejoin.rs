@@ -26,6 +26,10 @@ impl Ring {
         if self.is_excluded {
             return Permission::Excluded;
         }
+        let is_lone = tier.leases().decides_alone() && tier.mesh.listed().count() == 1;
+        if is_lone && tier.is_handshaked() {
+            return Permission::Always;
+        }
         if tier.has_fencing() {
             return Permission::Leased(tier.leases().until(&tier.mesh));
         }
@@ -68,24 +72,31 @@ impl Ring {
         self.end_lease(table);
     }
 
-    /// A proxy that a majority refuses ends its sessions, and joins again when it is let in. That majority moves users
-    /// without it.
+    /// A proxy that is removed, or that a majority refuses, ends its sessions, and joins again when it is let in. The
+    /// others move users without it.
     pub(super) fn follow_refusals<T: Table>(&mut self, table: &mut T) {
         let tier = &mut self.tier;
-        if tier.mesh.is_refused_by_majority() == self.is_excluded {
+        if tier.mesh.is_excluded() == self.is_excluded {
             return;
         }
         self.is_excluded = !self.is_excluded;
         if !self.is_excluded {
             return tier.mesh.log(Event::Notice(Notice::NotExcluded));
         }
-        tier.mesh.log(Event::Notice(Notice::Excluded));
+        let remover = tier.mesh.removals().remover_of(tier.mesh.me());
+        let notice = remover.map_or(Notice::Excluded, Notice::Removed);
+        tier.mesh.log(Event::Notice(notice));
+        if std::mem::take(&mut self.has_removed_itself) {
+            for ticket in self.queue.take_pending() {
+                self.replies.send(ticket, Ok(()), &mut tier.mesh);
+            }
+        }
         if tier.leases().until(&tier.mesh).is_some() {
             return self.end_lease(table);
         }
         table.proxy().end_sessions(EndSessions::Fenced);
         if tier.is_handshaked() {
-            self.rejoin("Refused by a majority, joining again", table);
+            self.rejoin("Excluded, joining again", table);
         }
     }
 

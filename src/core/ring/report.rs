@@ -46,7 +46,7 @@ impl Ring {
             .backends()
             .iter()
             .filter_map(|backend| Some((backend.id, backend.name.clone()?)));
-        let needs_vote = mesh.is_named() && self.tier.has_fencing();
+        let needs_vote = self.votes.are_needed(&self.tier);
         RingView {
             me: mesh.me(),
             joined: proxies.len() == 1 || mesh.has_both_neighbours(),
@@ -89,6 +89,8 @@ impl Ring {
             unreached: mesh.unreached(),
             rejections: mesh.rejections(),
             is_excluded: self.is_excluded,
+            removed_by: mesh.removals().remover_of(mesh.me()),
+            mutual_removal: mesh.removals().rival_of(mesh.me()),
         }
     }
 

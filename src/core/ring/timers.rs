@@ -21,6 +21,8 @@ pub(crate) enum Timer {
     Joining,
     /// Forget removed members.
     Purge,
+    /// Tell removed proxies of their removal again.
+    Notices,
     /// Send our SYNC again.
     ResendSync,
     /// Announce the users again who are being moved.

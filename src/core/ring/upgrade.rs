@@ -10,16 +10,18 @@ use std::time::Duration;
 
 use super::commands::{FlushCommand, GracePeriod, GracefulCommand};
 use super::driver::{CommandError, Request, RequestError, Table, TierCommand};
+use super::leases::other_of_two;
 use super::tier::questions::SingleMove;
-use super::{Ring, stored_locators};
+use super::{Recall, Ring, stored_locators};
+use crate::expiry::Horizon;
 use crate::records::{RecordKind, Records};
 use crate::snapshot::Snapshot;
 use crate::{Mono, UserHash, Wall, bans};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{MemberId, RecordLine};
 use homing_wire::upgrade_state::{
-    FlushPace, GracefulAction, RawSection, RingKnowledge, SectionWriter, StoredBan, StoredLocator,
-    Transfer, WaitingCommand,
+    FlushPace, GracefulAction, PartnerKnowledge, RawSection, RingKnowledge, SectionWriter,
+    StoredBan, StoredHorizon, StoredLocator, Transfer, WaitingCommand,
 };
 
 /// A resumed move may wait at least this long, so that a lost question can be repeated.
@@ -68,6 +70,8 @@ pub struct RestoredRecords {
     pub locators: Vec<StoredLocator>,
     /// Other records, and their ends, that are not in the file.
     pub unsaved: Vec<RecordLine>,
+    /// How far the users of the old process have expired. `None`: up to now.
+    pub horizon: Option<StoredHorizon>,
 }
 
 impl Transfer for RecordsToTransfer<'_> {
@@ -82,15 +86,21 @@ impl Transfer for RecordsToTransfer<'_> {
             RecordKind::Suspension,
             RecordKind::Failover,
             RecordKind::Promotion,
+            RecordKind::Removal,
         ];
         let unsaved = kinds.map(|kind| records.unsaved_lines(kind));
         writer.write(&Vec::from_iter(unsaved.into_iter().flatten()));
+        let horizon = self.snapshot.expiry.horizon();
+        if horizon != Horizon::NONE {
+            writer.write(&StoredHorizon::from(horizon));
+        }
     }
 
     fn restore(restored: &mut RestoredRecords, section: RawSection<'_>) -> bool {
         section.read_with(|bans| restored.bans = bans)
             || section.read_with(|locators| restored.locators = locators)
             || section.read_with(|lines| restored.unsaved = lines)
+            || section.read_with(|horizon| restored.horizon = Some(horizon))
     }
 }
 
@@ -117,6 +127,8 @@ impl Ring {
             ballots,
             failovers,
             rules,
+            moves,
+            has_successor,
             // Saved before the commit, by `CommandsToTransfer` and `RecordsToTransfer`.
             interrupted: _,
             graceful: _,
@@ -130,7 +142,6 @@ impl Ring {
             votes: _,
             // The new process begins these afresh when it joins the ring.
             backend_lines: _,
-            moves: _,
             users: _,
             feed: _,
             receipts: _,
@@ -143,7 +154,11 @@ impl Ring {
             reverse_calls: _,
             is_excluded: _,
             is_leaving: _,
+            has_removed_itself: _,
+            removals_version: _,
         } = self;
+        *has_successor = true;
+        let partner = tier.save_partner(moves.held() > 0);
         // The next process has got `Ring::rules_lines`. The others must not hear that this proxy stops.
         *rules = None;
         let mesh = &mut tier.mesh;
@@ -164,6 +179,7 @@ impl Ring {
             unfenced: tier.leases().unfenced().map(address).collect(),
             leftovers_until: tier.leases().leftovers_until().0,
             has_tasks: task_waits.is_needed(),
+            partner,
         }
     }
 
@@ -187,7 +203,11 @@ impl Ring {
             bans,
             locators,
             unsaved,
+            horizon,
         } = restored;
+        if let Some(horizon) = *horizon {
+            self.tier.restore_horizon(horizon.into(), table);
+        }
         for line in bans.iter().filter_map(bans::restored_line) {
             self.records.take(&line, None, &mut self.tier);
         }
@@ -196,6 +216,7 @@ impl Ring {
         for line in unsaved {
             self.records.take(line, None, &mut self.tier);
         }
+        self.follow_removals(table);
         if !unsaved.is_empty() {
             self.tier.refresh(table);
         }
@@ -230,6 +251,7 @@ impl Ring {
         let unfenced = knowledge.unfenced.iter().copied().map(proxy_at);
         self.tier
             .restore_writers(Mono(knowledge.leftovers_until), unfenced);
+        self.restore_partner(&knowledge, table);
         if self.is_same_ring(&knowledge) {
             self.roll_calls.grants_mut().drop_presumed();
             self.restore_search(&knowledge, table);
@@ -237,6 +259,37 @@ impl Ring {
             self.roll_calls.presume_leases(&self.tier.mesh);
         }
         self.roll_calls.grants_mut().restore(&knowledge.grants);
+    }
+
+    /// Takes over the right to serve without the other proxy of two, and the promise to wait for that one.
+    fn restore_partner<T: Table>(&mut self, knowledge: &RingKnowledge, table: &T) {
+        if !self.tier.has_fencing() || knowledge.me != address(self.tier.mesh.me()) {
+            return;
+        }
+        let mut partner = knowledge.partner.clone().unwrap_or_default();
+        // The settings may lack a proxy that a command has added.
+        if let Some(running) = partner.running {
+            self.tier.mesh.learn_of(proxy_at(running));
+            self.follow_mesh(table);
+        }
+        let other = other_of_two(&self.tier.mesh).map(address);
+        if knowledge.proxies.len() == 1 && partner.running.is_none() {
+            partner.stopped = other;
+        } else if knowledge.partner.is_none() && knowledge.proxies.len() == 2 {
+            // No promise was made, so a half is no worse than the process before.
+            partner = PartnerKnowledge {
+                running: other.filter(|other| knowledge.proxies.contains(other)),
+                may_be_half: true,
+                is_half: knowledge.is_alone,
+                confirmed_hosts: Some(self.backends().hosts_hash()),
+                ..partner
+            };
+        }
+        if self.recall() == Recall::Never {
+            partner.may_be_half = false;
+            partner.stopped = None;
+        }
+        self.tier.restore_partner(&partner);
     }
 
     /// Whether the old process was in the same ring. False: the new settings name this proxy differently, or list one
@@ -262,10 +315,11 @@ impl Ring {
         if knowledge.is_alone && has_met_nobody && mesh.may_serve_alone() {
             mesh.go_alone();
             self.follow_mesh(table);
-            self.tier
-                .mesh
-                .standing_mut()
-                .set_begun_alone_until(knowledge.compares_until.map(Mono));
+            let compares_until = knowledge
+                .compares_until
+                .filter(|_| !self.tier.has_fencing());
+            let standing = self.tier.mesh.standing_mut();
+            standing.set_begun_alone_until(compares_until.map(Mono));
         }
     }
 

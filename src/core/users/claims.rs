@@ -21,7 +21,7 @@ impl Home {
     /// `known`: the user's entry, if the table has one that is live.
     pub fn of(known: Option<&Entry>, key: UserKey, snapshot: &Snapshot) -> Home {
         // A backend opens the mailbox as soon as it accepts the login.
-        if let Some(reason) = doubt(known, snapshot) {
+        if let Some(reason) = doubt(known, key, snapshot) {
             return Home::Wait(reason);
         }
         let slot = known.map(Entry::backend).or_else(|| snapshot.choose(key));
@@ -35,10 +35,11 @@ impl Home {
 }
 
 /// Why the user may have sessions elsewhere than this proxy would say.
-fn doubt(known: Option<&Entry>, snapshot: &Snapshot) -> Option<DelayReason> {
+fn doubt(known: Option<&Entry>, key: UserKey, snapshot: &Snapshot) -> Option<DelayReason> {
     match known {
         Some(entry) if entry.is_killing() => Some(DelayReason::Killing),
         _ if snapshot.rules_gate != RulesGate::Open => Some(DelayReason::NotHandshaked),
+        _ if snapshot.half_doubts(known, key) => Some(DelayReason::NotSynced),
         // A joining proxy knows only what a complete ring has told it.
         Some(entry) if !snapshot.handshaked => {
             (!snapshot.asks || entry.is_remembered()).then_some(DelayReason::NotHandshaked)

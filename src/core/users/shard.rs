@@ -182,7 +182,7 @@ impl Shard {
         snapshot: &Snapshot,
         admit: impl FnOnce() -> Result<(), Refusal>,
     ) -> Login {
-        if !snapshot.synced {
+        if !snapshot.synced || snapshot.half_doubts(None, key) {
             return Login::wait(DelayReason::NotSynced);
         }
         let Some(backend) = snapshot.choose(key) else {
@@ -357,7 +357,10 @@ fn known(entry: &mut Entry, via: Via, now: Wall, snapshot: &Snapshot) -> Login {
     if awaits_move(entry, snapshot) {
         return Login::of(Decision::Wait(DelayReason::Killing), Note::MoveFirst);
     }
-    if snapshot.alone && snapshot.synced {
+    if snapshot.half_doubts(Some(entry), entry.key()) {
+        return Login::wait(DelayReason::NotSynced);
+    }
+    if snapshot.alone && snapshot.synced || snapshot.half.is_some() {
         entry.set_weak(false);
     } else if entry.is_weak() {
         return Login::wait(DelayReason::Weak);

@@ -56,6 +56,15 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
         .members
         .iter()
         .filter(|member| member.is_added && !settings.director_fencing);
+    // Saved voters replace the list. A proxy that the settings leave alone must not begin to serve before that.
+    let votes = before.votes.iter().filter(|votes| votes.member == id(me));
+    let voters = votes.filter_map(|votes| votes.voters.as_ref());
+    let voters = voters.filter(|_| settings.director_fencing);
+    let voters = Vec::from_iter(
+        voters
+            .flat_map(|voters| &voters.seats)
+            .map(|seat| seat.member),
+    );
     let now = Now {
         mono: clock::mono(),
         wall: clock::wall(),
@@ -87,7 +96,8 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
         id(me),
         others
             .map(|&address| id(address))
-            .chain(added.map(SavedMember::id)),
+            .chain(added.map(SavedMember::id))
+            .chain(voters),
         limits(settings),
         now,
     )
@@ -102,7 +112,8 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
         known_names::learn(name);
         ring.learn_member_name(name);
     }
-    if settings.director_fencing {
+    // Without a ring listener no other proxy can come.
+    if settings.director_fencing && settings.own_member.is_some() {
         ring.enable_fencing();
     }
     ring.enable_rules(settings.placement_rules());

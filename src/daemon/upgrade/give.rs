@@ -18,6 +18,7 @@ use crate::systemd;
 use homing_admin::admin_io::transfer::TransferredOperator;
 use homing_cluster::state::{time_for_users, write_to};
 use homing_core::Mono;
+use homing_core::ring::LEASE;
 use homing_core::state::Head;
 use homing_dovecot::cores::{Cores, Message};
 use homing_os::clock;
@@ -346,7 +347,11 @@ impl NewProcess {
             send_sections(&mut channel, payload)?;
         }
         let own = &shown.parts.user_table.permit;
-        let (until, is_lease) = (own.until(), own.is_lease());
+        let (mut until, is_lease) = (own.until(), own.is_lease());
+        // The lease of one of two proxies has no end. The next process finds out by itself whether that holds for it.
+        if is_lease {
+            until = until.min(clock::boot() + clock::nanos(LEASE));
+        }
         channel.send(Kind::Permit, &encode(&Permit { until, is_lease }), &[])?;
         channel.send(Kind::End, &encode(&all), &[])?;
         channel.allow(STILL_LIMIT + time_for_users(users));

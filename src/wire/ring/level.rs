@@ -2,8 +2,7 @@
 
 /// The extensions that a peer understands.
 ///
-/// All new lines of one release share one new level. Only that level and the previous release's are kept. So far
-/// the two are the same.
+/// All new lines of one release share one new level. Only that level and the previous release's are kept.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RingLevel {
     /// No extensions.
@@ -13,11 +12,13 @@ pub enum RingLevel {
     TooOld = 1,
     /// The level of release 1.4.0.
     V20 = 20,
+    /// The level of release 2.0.0: GOODBYE, halves and saved removals.
+    V21 = 21,
 }
 
 impl RingLevel {
     /// The level that this program announces.
-    pub const OWN: Self = Self::V20;
+    pub const OWN: Self = Self::V21;
     /// The level that every Homing proxy of a ring has.
     pub const HOMING: Self = Self::V20;
 
@@ -26,7 +27,8 @@ impl RingLevel {
         match number {
             0 => RingLevel::Dovecot,
             1..20 => RingLevel::TooOld,
-            20.. => RingLevel::V20,
+            20 => RingLevel::V20,
+            21.. => RingLevel::V21,
         }
     }
 }

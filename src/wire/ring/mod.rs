@@ -269,6 +269,8 @@ pub enum Command<'a> {
     Answer(AnswerPart),
     /// `ASK-FIRST`: a proxy of the ring serves deliveries or commands, so `MAY-MOVE` comes before a planned move.
     AskFirst,
+    /// `GOODBYE`: the sender's process ends with its sessions. The number is the one that its next roll call would have.
+    Goodbye(u32),
     /// `KEEPALIVE`: the sender is still reading what came before a `PING`.
     Keepalive,
     /// `MAY-MOVE`: is none under way for these users?

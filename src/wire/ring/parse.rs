@@ -318,6 +318,7 @@ fn between_homing<'a>(word: &[u8], rest: Option<&'a [u8]>) -> Result<Command<'a>
         b"NAME" => Command::Name(Fields::new("NAME", rest).at_least(1)?.dns_name()?),
         b"VOTERS" => Command::Voters(super::Voters::read(Fields::new("VOTERS", rest))?),
         b"BALLOT" => Command::Ballot(super::Ballot::read(Fields::new("BALLOT", rest))?),
+        b"GOODBYE" => Command::Goodbye(Fields::new("GOODBYE", rest).at_least(1)?.u32("number")?),
         b"KEEPALIVE" => Command::Keepalive,
         b"ASK-FIRST" => Command::AskFirst,
         b"MAY-MOVE" => Command::MayMove(MayMove::read(Fields::new("MAY-MOVE", rest))?),

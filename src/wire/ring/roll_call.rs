@@ -101,6 +101,8 @@ pub struct RollFlags {
     pub caller_is_ending: bool,
     /// The line goes from left to left, and asks only for the extension of a lease. Only the caller sets this.
     pub is_reverse: bool,
+    /// A proxy that lists only itself and the caller counts the caller as leased for ever, and may be a half itself.
+    pub has_partner: bool,
 }
 
 /// A `ROLL` line.
@@ -167,6 +169,7 @@ impl RollFlags {
             self.has_lasting_sessions,
             self.caller_is_ending,
             self.is_reverse,
+            self.has_partner,
         ];
         flags
             .iter()
@@ -190,6 +193,7 @@ impl RollFlags {
             has_lasting_sessions: bit(10),
             caller_is_ending: bit(11),
             is_reverse: bit(12),
+            has_partner: bit(13),
         }
     }
 }

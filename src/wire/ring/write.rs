@@ -80,6 +80,7 @@ impl Command<'_> {
             | Command::Ballot(_)
             | Command::Home(_)
             | Command::HomeSums(_) => RingLevel::HOMING,
+            Command::Goodbye(_) => RingLevel::V21,
             _ => RingLevel::Dovecot,
         }
     }
@@ -203,6 +204,10 @@ impl Command<'_> {
             Command::Via(segment) => segment.push(out),
             Command::Query(query) => query.push(out),
             Command::Answer(part) => part.push(out),
+            Command::Goodbye(next_call) => {
+                word(b"GOODBYE", out);
+                push_field(*next_call, out);
+            }
             Command::Keepalive => word(b"KEEPALIVE", out),
             Command::AskFirst => word(b"ASK-FIRST", out),
             Command::MayMove(question) => question.push(out),

@@ -148,6 +148,11 @@ impl CommandQueue {
             .map(|first| (first.ticket, first.request))
     }
 
+    /// Takes all commands that wait for a synced ring, and have not run.
+    pub fn take_waiting(&mut self) -> impl Iterator<Item = Ticket> {
+        self.waiting.drain(..).map(|command| command.ticket)
+    }
+
     /// Whether commands wait for a synced ring.
     pub fn has_waiting(&self) -> bool {
         !self.waiting.is_empty()

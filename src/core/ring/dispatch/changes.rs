@@ -18,15 +18,20 @@ impl Ring {
                     self.tier.neighbour_found();
                 }
                 MeshEvent::MembersChanged => {
-                    self.tier.doubt_majority();
+                    self.tier.follow_list();
                     if !self.tier.has_fencing() {
                         self.votes.forget_if_unlike_list(&self.tier.mesh);
                     }
                 }
                 MeshEvent::Alone => {
-                    self.backend_lines.begin_alone(&mut self.tier);
+                    // With fencing no proxy that comes later can have served, so its state file counts for nothing.
+                    if !self.tier.has_fencing() {
+                        self.backend_lines.begin_alone(&mut self.tier);
+                    }
                     self.become_synced(table);
                 }
+                MeshEvent::NobodyReached => self.tier.nobody_is_reached(),
+                MeshEvent::CannotBeHalf(member) => self.tier.release_partner(member),
             }
         }
     }
@@ -56,7 +61,11 @@ impl Ring {
         let Some(outcome) = self.roll_calls.close(call, &ending, &self.votes, tier) else {
             return;
         };
+        let partner = tier.leases().partner();
         let renewal = tier.renew_lease(&outcome, &ending);
+        if let Some(former) = partner.filter(|_| tier.leases().partner().is_none()) {
+            self.roll_calls.grants_mut().limit(former, outcome.home);
+        }
         if let Some(rules) = &mut self.rules
             && renewal.has_fencing
             && renewal.is_majority

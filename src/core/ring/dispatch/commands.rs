@@ -8,7 +8,7 @@ use crate::ring::backends::Fate;
 use crate::ring::backends::commands::{SetWeight, add_named, discover, set_down, set_weight};
 use crate::ring::commands::{Admission, FlushCommand};
 use crate::ring::driver::{
-    Asker, Change, CommandError, Event, Kick, Request, RequestError, Table, Ticket, TierCommand,
+    Asker, CommandError, Kick, Request, RequestError, Table, Ticket, TierCommand,
 };
 use crate::ring::moves::UserMoves;
 use crate::ring::records::home_sync;
@@ -16,7 +16,7 @@ use crate::ring::tier::questions::SingleMove;
 use crate::ring::{Ring, drains};
 use crate::{Mono, UserHash};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Broadcast as FloodedLine, Command, Hash, MemberId};
+use homing_wire::ring::{Broadcast as FloodedLine, Hash};
 
 impl Ring {
     /// A new command. It runs now, or waits in the queue.
@@ -26,6 +26,16 @@ impl Ring {
         request: &Request,
         table: &mut T,
     ) {
+        let me = self.tier.mesh.me();
+        // A removed proxy is never synced.
+        if *request == Request::Command(TierCommand::AddProxy(me)) {
+            return self.run(ticket, request, table);
+        }
+        if let Some(missing) = self.tier.leases().half_of()
+            && request.needs_majority()
+        {
+            return self.answer(ticket, Err(CommandError::Half(missing).into()));
+        }
         match self.queue.admit(ticket, request, &mut self.tier) {
             Admission::RunsNow => self.run(ticket, request, table),
             Admission::Queued => {}
@@ -53,6 +63,12 @@ impl Ring {
 
     /// Carries a command out, or hands it to the part that answers it later.
     pub(super) fn run<T: Table>(&mut self, ticket: Ticket, request: &Request, table: &mut T) {
+        if let &Request::Command(TierCommand::AddProxy(member))
+        | &Request::KickNoWait(TierCommand::AddProxy(member)) = request
+            && let Err(error) = self.readmit(member, table)
+        {
+            return self.answer(ticket, Err(error.into()));
+        }
         if let Request::Command(tier_command) | Request::KickNoWait(tier_command) = request
             && let Some(change) = self.voter_change(tier_command)
         {
@@ -265,6 +281,7 @@ impl Ring {
             },
             TierCommand::AddProxy(member) => self.add_proxy(*member, table),
             TierCommand::RemoveProxy(member) => self.remove_proxy(*member, table),
+            &TierCommand::ForceRemoveProxy { ip, port } => self.force_removal(ip, port, table),
             TierCommand::RemoveProxyAt(ip) => {
                 let mut members = tier.mesh.members().iter().map(|member| member.id);
                 let first = members.find(|member| member.wire_form().ip() == *ip);
@@ -291,49 +308,6 @@ impl Ring {
         self.tier.mesh.issue(line);
         self.tier.begin_kick(kick);
         Ok(())
-    }
-
-    fn add_proxy<T: Table>(&mut self, member: MemberId, table: &T) -> Result<(), CommandError> {
-        let tier = &mut self.tier;
-        tier.mesh.check_new_member(member)?;
-        if !tier.mesh.is_listed(member) {
-            tier.leases().require_majority(1, None, &tier.mesh)?;
-            tier.mesh
-                .add_member(member)
-                .map_err(|_| CommandError::TooManyProxies)?;
-            self.follow_mesh(table);
-        }
-        Ok(())
-    }
-
-    fn remove_proxy<T: Table>(&mut self, member: MemberId, table: &T) -> Result<(), CommandError> {
-        let tier = &mut self.tier;
-        tier.leases()
-            .require_majority(0, Some(member), &tier.mesh)?;
-        if member == tier.mesh.me() {
-            // The others leave us, and nothing changes here before they do.
-            tier.mesh.log(Event::Ordered(Change::Removed(member)));
-            tier.mesh.broadcast(&Command::DirectorRemove(member), None);
-            tier.sync_ring();
-        } else if !self.remove_member(member, None, table) {
-            return Err(CommandError::UnknownProxy);
-        }
-        Ok(())
-    }
-
-    /// Removes another member, at a command here or at the line of `sender`. Returns false if it is not listed.
-    pub(super) fn remove_member<T: Table>(
-        &mut self,
-        member: MemberId,
-        sender: Option<MemberId>,
-        table: &T,
-    ) -> bool {
-        let is_removed = self.tier.mesh.remove_member(member, sender);
-        if is_removed {
-            self.follow_mesh(table);
-            self.tier.sync_ring();
-        }
-        is_removed
     }
 
     /// A later command about this user counts instead of all that wait.

@@ -46,6 +46,9 @@ impl Ring {
         table: &mut T,
     ) {
         self.tier.mesh.me_received(id, who, time);
+        if self.tier.mesh.is_notice(id) {
+            return;
+        }
         self.backend_lines.compare_clock(id, &mut self.tier, table);
         if self.tier.mesh.is_homing_at(id) {
             self.offer_table(id);
@@ -82,6 +85,7 @@ impl Ring {
             return;
         }
         self.backend_lines.ring_found(tier.mesh.is_homing_at(id));
+        tier.forbid_half();
         self.moves.forget_finished(tier);
         // Users that the ring does not know were forgotten for a reason. Those of a proxy that rejoins may have sessions
         // here, which must end if the ring has them elsewhere.

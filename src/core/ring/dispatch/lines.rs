@@ -69,6 +69,15 @@ impl Ring {
             return;
         };
         let line = parse(line, peer.context());
+        let is_for_notice = |line: &Line<'_>| {
+            matches!(
+                line,
+                Line::Command(Command::Version { .. } | Command::Me { .. } | Command::Record(_))
+            )
+        };
+        if peer.is_notice() && !line.as_ref().is_ok_and(is_for_notice) {
+            return;
+        }
         let (users, mut context) = self.user_lines(id, table);
         if let Ok(Line::Command(command)) = &line
             && users.read(command, &mut context)
@@ -156,12 +165,18 @@ impl Ring {
                     self.become_synced(table);
                 }
             }
+            Command::Goodbye(next_call) => self.goodbye_received(id, next_call),
+            Command::Roll(call)
+                if call.caller != tier.mesh.me() && !tier.leases().may_grant(call.caller) => {}
             Command::Roll(call) if call.flags.is_reverse => {
                 let grants = self.roll_calls.grants_mut();
                 self.reverse_calls
                     .received(id, call, grants, &self.votes, tier)
             }
             Command::Roll(call) => {
+                if tier.mesh.left() == Some(id) && self.votes.is_holder(&call) {
+                    tier.call_received(&call, table);
+                }
                 if let Some(call) = self.roll_calls.received(id, &call, &mut tier.mesh) {
                     self.roll_call_is_home(call, table);
                 }
@@ -215,7 +230,7 @@ impl Ring {
             } => audit::received(id, proxy, number, &text, invocation, &mut tier.mesh),
             Command::Query(query) => self.queries.query_received(id, &query, &mut tier.mesh),
             Command::Answer(part) => self.queries.answer_received(id, &part, &mut tier.mesh),
-            Command::Record(line) => self.records.take(&line, tier.mesh.member_at(id), tier),
+            Command::Record(line) => self.record_received(id, &line, table),
             Command::Homes(round) => self.homes.received(&round, tier, table),
             Command::Home(line) => home_sync::take(&line, tier.mesh.member_at(id), tier, table),
             Command::HomeSums(sums) => self.homes.sums_received(id, &sums, tier),

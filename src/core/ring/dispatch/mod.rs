@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `settle` | the end of every input, ticks and deadlines |
 //! | `voters` | what follows when the voters of a ring of names change |
+//! | `membership` | proxies that are added, removed or stopped |
 //! | `changes` | what follows when the mesh changes, the ring is synced, or a roll call is home |
 //! | `lines` | lines of other proxies |
 //! | `handshake` | the lines of a handshake |
@@ -17,6 +18,7 @@ mod commands;
 mod graceful;
 mod handshake;
 mod lines;
+mod membership;
 mod pace;
 mod planned;
 mod settle;

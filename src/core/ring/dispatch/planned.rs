@@ -29,7 +29,9 @@ impl Ring {
     ) -> bool {
         let tier = &self.tier;
         let is_possible = |target: &&Backend| {
-            !tier.leases().is_fenced(&tier.mesh) && tier.must_serve(target).is_ok()
+            !tier.leases().is_fenced(&tier.mesh)
+                && !tier.leases().is_half()
+                && tier.must_serve(target).is_ok()
         };
         let Some(target) = tier.backends().find(to).filter(is_possible) else {
             return false;

@@ -15,6 +15,7 @@ impl Ring {
             return;
         }
         self.follow_mesh(table);
+        self.follow_removals(table);
         self.follow_refusals(table);
         self.follow_stalled_handshake(table);
         // A proxy that finds itself alone is synced, so commands that waited for that can run. Each pass runs at
@@ -23,6 +24,7 @@ impl Ring {
             self.advance_commands(table);
             self.catch_up_peers(table);
             self.mend_ring(table);
+            self.follow_partner(table);
             if !self.queue.has_ready(&self.tier) {
                 break;
             }
@@ -133,7 +135,7 @@ impl Ring {
 
     /// Behind all other lines of the ring, since a roll call confirms what was sent before it.
     fn confirm<T: Table>(&mut self, table: &mut T) {
-        self.advance_ballots();
+        self.advance_ballots(table);
         self.receipts.answer(&self.moves, &mut self.tier, table);
         self.tier.announce_gap();
         self.roll_calls
@@ -208,6 +210,9 @@ impl Ring {
             restored: _,
             is_excluded: _,
             is_leaving: _,
+            has_successor: _,
+            has_removed_itself: _,
+            removals_version: _,
         } = self;
         let deadlines = [
             tier.next_deadline(),

@@ -49,6 +49,8 @@ impl Ring {
             TierCommand::AddProxy(member) if mesh.check_new_member(member).is_ok() => {
                 Some(VoterChange::Add(member))
             }
+            // A ballot would need the proxy that goes.
+            _ if self.must_save_removal() => None,
             TierCommand::RemoveProxy(member) => Some(VoterChange::Remove(member)),
             TierCommand::RemoveProxyAt(ip) => mesh
                 .listed()
@@ -96,7 +98,7 @@ impl Ring {
     }
 
     /// With fencing the list of proxies is that of the voters, whatever settings and lines say.
-    fn list_voters(&mut self) {
+    pub(super) fn list_voters(&mut self) {
         if let Some(voters) = self.votes.members()
             && self.tier.mesh.fix_list(&voters)
             && self.tier.is_handshaked()
@@ -106,14 +108,16 @@ impl Ring {
     }
 
     /// Gives the ballots a turn, answers the command that has waited for one, and has the votes saved.
-    pub(super) fn advance_ballots(&mut self) {
+    pub(super) fn advance_ballots<T: Table>(&mut self, table: &T) {
         if !self.tier.mesh.is_named() {
             return;
         }
         if let Some((ticket, result)) = self.ballots.take_answer(&self.votes, &self.tier) {
             self.answer(ticket, result);
         }
-        self.ballots.advance(&mut self.votes, &mut self.tier);
+        if let Some(voters) = self.ballots.advance(&mut self.votes, &mut self.tier) {
+            self.voters_decided(voters, None, table);
+        }
         self.votes.save(&mut self.tier.mesh);
     }
 }

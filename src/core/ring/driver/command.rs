@@ -91,6 +91,13 @@ pub enum TierCommand {
     RemoveProxy(MemberId),
     /// Removes the first proxy in the list that has this address.
     RemoveProxyAt(IpAddr),
+    /// Removes a proxy without a majority, and saves that. The operator says that it reaches no backend.
+    ForceRemoveProxy {
+        /// The proxy's address.
+        ip: IpAddr,
+        /// The proxy's port. `None`: the first other proxy at that address is meant.
+        port: Option<u16>,
+    },
 }
 
 /// How fast the users of a drain leave.
@@ -133,6 +140,10 @@ impl TierCommand {
             self,
             TierCommand::RemoveProxy(_) | TierCommand::RemoveProxyAt(_)
         )
+    }
+
+    pub(crate) fn is_forced_removal(&self) -> bool {
+        matches!(self, TierCommand::ForceRemoveProxy { .. })
     }
 
     /// Whether it is one of those that end sessions and change nothing.
@@ -256,10 +267,22 @@ pub enum CommandError {
          the command to a proxy whose `homing proxy list` shows a majority"
     )]
     NoMajority,
+    /// This proxy is one of two, and serves without the other.
+    #[error(
+        "proxy {0} is missing and may still be serving, so no user can change its backend: start or reconnect it. If it \
+         is switched off, run `homing proxy remove --force {0}`"
+    )]
+    Half(MemberId),
+    /// This proxy was removed from the ring at that one.
+    #[error(
+        "this proxy was removed from the ring at proxy {0}: run `homing proxy add` for it there. If that proxy is gone \
+         for good, run it here, and then remove that one"
+    )]
+    Removed(MemberId),
     /// With fencing: the proxies in the ring would be no majority of the changed list.
     #[error(
         "the proxies in the ring would be no majority afterwards (director_fencing): start or remove those that are \
-         missing first, and keep at least two"
+         missing first"
     )]
     LosesMajority,
     /// In a fenced ring of names: another command to add or remove a proxy waits here.

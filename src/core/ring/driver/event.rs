@@ -286,7 +286,17 @@ impl Event {
                 Level::Info
             }
             Event::Notice(Notice::NoVote(_)) | Event::NotRecalled(_) => Level::Warning,
-            Event::Notice(Notice::Excluded) => Level::Error,
+            Event::Notice(Notice::Excluded | Notice::Removed(_) | Notice::MutualRemoval(_)) => {
+                Level::Error
+            }
+            Event::Notice(Notice::Half(_) | Notice::Forced(_) | Notice::StaysRemoved(_)) => {
+                Level::Warning
+            }
+            Event::Notice(
+                Notice::DirectorHasNoLease(_)
+                | Notice::PartnerIsBack(_)
+                | Notice::PartnerStopped(_),
+            ) => Level::Info,
             Event::Notice(Notice::NotExcluded) => Level::Info,
             Event::Notice(Notice::PromiseVoid(_)) => Level::Error,
             Event::Notice(Notice::LeaseExpired | Notice::CannotFence) => Level::Error,
@@ -343,7 +353,13 @@ impl Event {
                 "stall"
             }
             Event::Notice(Notice::Tunnel(_)) => "tunnel",
-            Event::Notice(Notice::Excluded | Notice::NotExcluded) => "excluded",
+            Event::Notice(
+                Notice::Excluded
+                | Notice::NotExcluded
+                | Notice::Removed(_)
+                | Notice::MutualRemoval(_),
+            ) => "excluded",
+            Event::Notice(Notice::Forced(_) | Notice::StaysRemoved(_)) => "directors",
             Event::Notice(_) => "fencing",
             Event::Homes(_) => "homes",
             Event::Audit(..) => "order",

@@ -102,6 +102,7 @@ pub enum Input<'a> {
     Upgrading(bool),
     /// The process will end soon: graceful commands about single users that wait here are carried out now.
     Hurry,
-    /// The process is about to end. The last input; nobody is accepted any more.
+    /// The process is about to end, with its sessions unless [`crate::ring::Ring::save_for_upgrade`] came before. The last
+    /// input; nobody is accepted any more.
     Leave,
 }

@@ -23,6 +23,22 @@ pub enum Notice {
     Unfenced,
     /// This proxy serves without a lease, so the promise of fencing does not hold.
     PromiseVoid(MemberId),
+    /// This member is Dovecot's director, which knows no leases.
+    DirectorHasNoLease(MemberId),
+    /// The other of two proxies is missing, and this one goes on as a half.
+    Half(MemberId),
+    /// This proxy is no half any more.
+    PartnerIsBack(MemberId),
+    /// The other of two proxies has said GOODBYE.
+    PartnerStopped(MemberId),
+    /// An operator removes this proxy without a majority.
+    Forced(MemberId),
+    /// The settings list this proxy, and a record keeps it out.
+    StaysRemoved(MemberId),
+    /// An operator has removed this proxy at that one.
+    Removed(MemberId),
+    /// This proxy and that one have removed each other.
+    MutualRemoval(MemberId),
     /// No proxy is known to serve without a lease any more.
     PromiseHolds,
     /// The right is reached through other proxies.
@@ -31,7 +47,7 @@ pub enum Notice {
     NoVote(VoteObstacle),
     /// An authenticated majority refuses this named proxy.
     Excluded,
-    /// The majority has stopped refusing this named proxy.
+    /// This proxy is not refused or removed any more.
     NotExcluded,
 }
 
@@ -59,7 +75,8 @@ impl fmt::Display for VoteObstacle {
             ),
             VoteObstacle::NotSeated => f.write_str(
                 "this process does not hold the vote of its name: stop any other process of that name, and start \
-                 the proxies that are missing",
+                 the proxies that are missing. In a ring of two run `homing proxy remove --force` and `homing proxy \
+                 add` for this name at the other proxy",
             ),
             VoteObstacle::Predecessor(seconds) => write!(
                 f,
@@ -101,13 +118,48 @@ impl fmt::Display for Notice {
                 "fencing: the promise is void, because proxy {proxy} serves unfenced: upgrade it and set \
                  director_fencing = true, or remove it"
             ),
+            Notice::DirectorHasNoLease(proxy) => write!(
+                f,
+                "fencing: {proxy} is Dovecot's director, and keeps serving when it is cut off"
+            ),
+            Notice::Half(missing) => write!(
+                f,
+                "fencing: proxy {missing} is missing: sessions and logins go on, but no user moves or expires until it \
+                 is back. If it is switched off, run `homing proxy remove --force {missing}`"
+            ),
+            Notice::PartnerIsBack(proxy) => {
+                write!(f, "fencing: proxy {proxy} is back: users can move again")
+            }
+            Notice::PartnerStopped(proxy) => write!(
+                f,
+                "fencing: proxy {proxy} has stopped: this one is a majority until it is back"
+            ),
+            Notice::Forced(proxy) => write!(
+                f,
+                "an operator removes proxy {proxy} by force, and so says that it reaches no backend"
+            ),
+            Notice::StaysRemoved(proxy) => write!(
+                f,
+                "proxy {proxy} was removed by a command, and stays out: delete it from the setting proxies, or run \
+                 `homing proxy add {proxy}`"
+            ),
+            Notice::Removed(by) => write!(
+                f,
+                "an operator has removed this proxy from the ring at proxy {by}: sessions are ended and logins \
+                 rejected until `homing proxy add` is run there"
+            ),
+            Notice::MutualRemoval(other) => write!(
+                f,
+                "this proxy and proxy {other} have removed each other, so users may have been on two backends. The \
+                 lower address stays: run `homing proxy add` there for the other one"
+            ),
             Notice::PromiseHolds => {
                 f.write_str("fencing: the promise applies again: no proxy serves unfenced")
             }
             Notice::Excluded => f.write_str(
                 "a majority of the proxies rejects this one: sessions are ended and logins rejected",
             ),
-            Notice::NotExcluded => f.write_str("no majority rejects this proxy any more"),
+            Notice::NotExcluded => f.write_str("this proxy is not rejected any more, and joins the ring"),
             Notice::NoVote(obstacle) => write!(f, "fencing: {obstacle}"),
             Notice::Tunnel(right) => write!(
                 f,

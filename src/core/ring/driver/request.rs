@@ -236,6 +236,7 @@ impl Request {
             Request::Command(command) | Request::KickNoWait(command) => {
                 !command.is_kick()
                     && !command.removes_proxy()
+                    && !command.is_forced_removal()
                     && !matches!(command, TierCommand::Move(..))
             }
             Request::ForgetAll | Request::Failback(_) | Request::Failover(_) => true,
@@ -248,6 +249,27 @@ impl Request {
             | Request::Record(_)
             | Request::Resolved(_) => false,
             Request::Graceful(graceful) => graceful.request.needs_sync(),
+        }
+    }
+
+    /// Whether the request may change where a user is, which a half must not do.
+    pub(crate) fn needs_majority(&self) -> bool {
+        match self {
+            Request::Command(command) | Request::KickNoWait(command) => {
+                !command.is_kick() && !command.is_forced_removal()
+            }
+            Request::ForgetAll
+            | Request::ResetUsers { .. }
+            | Request::ResetRange { .. }
+            | Request::Failback(_)
+            | Request::Failover(_)
+            | Request::Homes(_) => true,
+            Request::Confirmations
+            | Request::MoveRates
+            | Request::Withdraw(_)
+            | Request::Record(_)
+            | Request::Resolved(_) => false,
+            Request::Graceful(graceful) => graceful.request.needs_majority(),
         }
     }
 

@@ -24,6 +24,8 @@ pub(crate) struct Situation {
     /// A proxy that starts serves only beside a majority, and so learns what that has saved.
     pub has_fencing: bool,
     is_synced: bool,
+    /// This process has taken over from a half, which knew of no switch. None can complete without it.
+    is_settled_half: bool,
     /// Without fencing `move_timeout` ends the wait, as it ends a move.
     limit: Option<Duration>,
     now: Mono,
@@ -40,6 +42,7 @@ impl Situation {
             is_done_alone: has_nobody_to_ask && have_sessions_ended(),
             has_fencing: tier.has_fencing(),
             is_synced,
+            is_settled_half: tier.is_settled_half(),
             limit: is_unfenced.then(|| tier.limits().move_limit),
             now: tier.now().mono,
         }
@@ -144,6 +147,7 @@ impl Barrier {
     pub fn advance(&mut self, situation: &Situation) -> bool {
         self.deadline = situation.limit.map(|limit| self.begun() + limit);
         self.is_clear |= situation.is_done_alone || self.is_overdue(situation.now);
+        self.is_clear |= self.rule == Rule::Join && situation.is_settled_half;
         situation.is_synced && !std::mem::replace(&mut self.is_called, true)
     }
 

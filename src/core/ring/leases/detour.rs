@@ -1,12 +1,12 @@
 //! Roll calls in a ring with Dovecot's director (docs/protocol/ring.md, fencing beside Dovecot).
 //!
 //! Dovecot cannot pass a roll call on. Its left sends the line back along the ring to its right, where it goes on as
-//! usual. Dovecot counts as present, so the others keep their leases. It serves unfenced itself.
+//! usual. All listed proxies then count as present, since nothing shows who is behind Dovecot. It serves unfenced itself.
 
 use super::terms::fingerprint;
 use crate::ring::driver::ConnId;
 use crate::ring::mesh::Mesh;
-use homing_wire::ring::{Attendance, Command, MAX_ROLL_PROXIES, RollCall, RollEntry};
+use homing_wire::ring::{Attendance, Command, MAX_ROLL_PROXIES, Remark, RollCall, RollEntry};
 
 /// A detour would go round for ever if Dovecot left the ring meanwhile.
 const MAX_HOPS: u8 = MAX_ROLL_PROXIES as u8;
@@ -30,6 +30,15 @@ pub(super) fn follow(mut call: RollCall, mesh: &mut Mesh) -> Option<RollCall> {
     call.detour = Some(hops.checked_sub(1)?);
     mesh.send(left, &Command::Roll(call));
     None
+}
+
+/// Beside Dovecot's director a start does not wait for proxies that have never called: they may be directors too.
+pub(super) fn drop_presumed_leases(call: &mut RollCall) {
+    let is_dovecot = |entry: &RollEntry| entry.attendance == Attendance::Dovecot;
+    if call.proxies.iter().any(is_dovecot) {
+        call.proxies
+            .retain(|entry| entry.remark != Some(Remark::Presumed));
+    }
 }
 
 fn list_if_dovecot(neighbour: Option<ConnId>, call: &mut RollCall, mesh: &Mesh) {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::terms::{FENCED_AFTER, fingerprint, predecessor_fingerprint};
+use super::terms::{FENCED_AFTER, LEASE, fingerprint, predecessor_fingerprint};
 use crate::Mono;
 use homing_wire::ring::{
     Attendance, Fingerprint, MAX_IDLE_SECONDS, MemberId, Remark, RollCall, RollEntry,
@@ -148,6 +148,24 @@ impl Grants {
             is_presumed: false,
         };
         self.by_proxy.insert(caller, grant);
+    }
+
+    /// A proxy that was counted as leased for ever has an ordinary lease from now on.
+    pub fn limit(&mut self, proxy: MemberId, now: Mono) {
+        let grant = Grant {
+            last: now,
+            last_ending: Some(now),
+            is_presumed: false,
+        };
+        self.by_proxy.insert(fingerprint(proxy), grant);
+    }
+
+    /// A proxy has stopped serving, so its lease ends now.
+    pub fn end(&mut self, proxy: MemberId, now: Mono) {
+        if let Some(grant) = self.by_proxy.get_mut(&fingerprint(proxy)) {
+            grant.last = grant.last.min(now - LEASE);
+            grant.last_ending = grant.last_ending.map(|at| at.min(grant.last));
+        }
     }
 
     /// Enters this proxy in a roll call as `own`, and the holders of its grants that the line has not passed.

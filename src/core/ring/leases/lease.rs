@@ -4,13 +4,15 @@
 //! A roll call that has passed a majority is a lease. Any two majorities share a proxy, and that one lists every
 //! proxy whose roll call it has passed lately. So a majority knows who else may still serve, and waits for them.
 //!
-//! With fencing a proxy is handshaked exactly while it holds a lease, and synced only as part of a majority.
+//! With fencing a proxy is handshaked exactly while it holds a lease, and synced only as part of a majority. `alone` has
+//! the leases that do not expire.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::old_writers::{Countdown, OldWriters, Witnesses};
 use super::outcome::{EndingSessions, RollOutcome, has_signed};
+use super::partner::Partner;
 use super::terms::{
     LEASE, MARGIN, RETRANSMIT, count_listed, fingerprint, is_majority, predecessor_fingerprint,
 };
@@ -24,6 +26,9 @@ use homing_wire::ring::{Attendance, Fingerprint, MemberId, Remark, RollFlags};
 const RECENT: Duration = Duration::from_secs(3);
 /// A lease that has not been renewed for this long needs a reverse roll call.
 const OVERDUE: Duration = Duration::from_secs(4);
+
+/// The end of a lease that has none. It leaves room for sums.
+const NEVER: Mono = Mono(u64::MAX / 2);
 
 /// Fencing as operators see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +45,10 @@ pub struct FencingStatus {
     pub held_moves: usize,
     /// Proxies that serve without a lease: Dovecot's, and those with fencing off. They make the promise void.
     pub unfenced: Vec<MemberId>,
+    /// The other proxy of two, while this one serves without it and changes nobody's place.
+    pub half_of: Option<MemberId>,
+    /// The other proxy of two has said GOODBYE, or was added and has not started. This one is a majority.
+    pub stopped: Option<MemberId>,
 }
 
 /// What follows from a roll call that is home.
@@ -59,15 +68,18 @@ pub(crate) struct Renewal {
 pub(crate) struct Leases(Option<Lease>);
 
 #[derive(Debug, Default)]
-struct Lease {
+pub(super) struct Lease {
     /// When the lease expires that a majority has granted to this process.
-    granted: Option<Mono>,
+    pub granted: Option<Mono>,
+    pub partner: Partner,
+    /// [`Partner::is_absent`] at the last change of the partner or the list.
+    pub decides_alone: bool,
     /// When the lease would expire without reverse roll calls. From then on users may be unknown here that have sessions.
     informed_until: Option<Mono>,
     /// The proxies of the last roll call that has passed a majority.
     last_majority: BTreeSet<Fingerprint>,
     /// When the lease of the process before an upgrade expires. It covers the time until this one has joined.
-    restored: Option<Mono>,
+    pub restored: Option<Mono>,
     /// Until then the kernel may still send what was written under an earlier lease, or by an earlier process.
     leftovers_until: Mono,
     /// The earlier lease has expired in this process, so no held move may wait for its sessions any more.
@@ -102,10 +114,25 @@ struct Lease {
 }
 
 impl Leases {
-    /// Switches fencing on, before any input.
+    /// Switches fencing on, before any input. A proxy without others waits for nothing.
     pub fn enable(&mut self, mesh: &mut Mesh) {
-        self.0 = Some(Lease::new(mesh.now().mono));
+        let mut lease = Lease::default();
+        lease.change_partner(mesh, |_, _| {});
+        lease.is_backed = lease.decides_alone;
+        lease.places_users = lease.decides_alone;
+        if !lease.decides_alone {
+            lease.leftovers_until = mesh.now().mono + RETRANSMIT;
+        }
+        self.0 = Some(lease);
         mesh.standing_mut().require_majority();
+    }
+
+    pub(super) fn lease(&self) -> Option<&Lease> {
+        self.0.as_ref()
+    }
+
+    pub(super) fn lease_mut(&mut self) -> Option<&mut Lease> {
+        self.0.as_mut()
     }
 
     pub fn is_enabled(&self) -> bool {
@@ -115,10 +142,24 @@ impl Leases {
     /// When the lease expires. `None`: there is none, or fencing is off.
     pub fn until(&self, mesh: &Mesh) -> Option<Mono> {
         let lease = self.0.as_ref()?;
-        match mesh.standing().is_handshaked() {
-            true => lease.granted,
-            false => lease.restored,
+        let is_handshaked = mesh.standing().is_handshaked();
+        if lease.is_permanent() {
+            (is_handshaked || lease.restored.is_some()).then_some(NEVER)
+        } else if is_handshaked {
+            lease.granted
+        } else {
+            lease.restored
         }
+    }
+
+    /// When the lease expires, or this proxy becomes a half. `None`: neither will happen.
+    pub fn next_deadline(&self, mesh: &Mesh) -> Option<Mono> {
+        let end = self.until(mesh).filter(|&until| until != NEVER);
+        let informed_until = self.0.as_ref()?.informed_until;
+        [end, informed_until, self.half_from()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Whether fencing is on, and this proxy has no lease now.
@@ -129,11 +170,11 @@ impl Leases {
                 .is_none_or(|until| until <= mesh.now().mono)
     }
 
-    /// When a reverse roll call must ask for an extension. A new process asks for none, as for no lease that covers
-    /// unknown sessions ([`Leases::declares_ending`]).
+    /// When a reverse roll call must ask for an extension. A process that has just started asks for none, as for no lease
+    /// that covers unknown sessions ([`Leases::declares_ending`]). After an upgrade it goes on from the one before.
     pub(super) fn extension_due(&self, mesh: &Mesh) -> Option<Mono> {
-        let lease = self.0.as_ref()?;
-        let until = lease.granted.filter(|_| mesh.standing().is_handshaked())?;
+        let lease = self.0.as_ref().filter(|lease| !lease.is_permanent())?;
+        let until = self.until(mesh)?;
         Some((until + OVERDUE - LEASE).max(lease.leftovers_until + MARGIN))
     }
 
@@ -141,6 +182,7 @@ impl Leases {
     pub fn extend(&mut self, sent: Mono) {
         if let Some(lease) = &mut self.0 {
             lease.granted = lease.granted.map(|until| until.max(sent + LEASE));
+            lease.restored = lease.restored.map(|until| until.max(sent + LEASE));
         }
     }
 
@@ -151,18 +193,19 @@ impl Leases {
         })
     }
 
-    /// When [`Leases::take_outdated`] returns true.
-    pub fn informed_until(&self) -> Option<Mono> {
-        self.0.as_ref()?.informed_until
-    }
-
-    /// Returns true once when only reverse roll calls keep the lease.
+    /// Returns true once when only reverse roll calls keep the lease. One of two has the horizon of expiry instead.
     pub fn take_outdated(&mut self, now: Mono) -> bool {
         self.0.as_mut().is_some_and(|lease| {
-            lease
-                .informed_until
-                .take_if(|until| *until <= now)
-                .is_some()
+            let is_over = lease.informed_until.take_if(|until| *until <= now);
+            is_over.is_some() && !lease.is_permanent()
+        })
+    }
+
+    /// Whether roll calls must go on. The only proxy of its list needs one only after a change.
+    pub(super) fn needs_roll_calls(&self, mesh: &Mesh) -> bool {
+        self.0.as_ref().is_some_and(|lease| {
+            let is_settled = lease.is_backed && lease.places_users && lease.awaited.is_empty();
+            !(is_settled && lease.decides_alone && mesh.listed().count() == 1)
         })
     }
 
@@ -178,8 +221,9 @@ impl Leases {
 
     /// Whether the ring as it is now has granted a lease that still lasts.
     pub fn backs_ring(&self, now: Mono) -> bool {
-        let granted = self.0.as_ref().and_then(|lease| lease.granted);
-        self.is_backed() && granted.is_some_and(|until| now < until)
+        let lasts =
+            |lease: &Lease| lease.is_permanent() || lease.granted.is_some_and(|until| now < until);
+        self.is_backed() && self.0.as_ref().is_some_and(lasts)
     }
 
     /// Whether a line that goes round the ring now passes every proxy that may serve.
@@ -199,15 +243,23 @@ impl Leases {
         let Some(lease) = &self.0 else {
             return Ok(());
         };
+        if let Some(missing) = self.half_of() {
+            return Err(CommandError::Half(missing));
+        }
         if !mesh.standing().is_handshaked() || !lease.is_backed || !lease.is_recent(mesh.now().mono)
         {
             return Err(CommandError::NoMajority);
         }
         let staying = || mesh.listed().filter(|&id| Some(id) != removed);
         let present = staying().filter(|&id| lease.present.contains(&fingerprint(id)));
-        match is_majority(present.count(), staying().count() + added) {
-            true => Ok(()),
-            false => Err(CommandError::LosesMajority),
+        let proxies = staying().count() + added;
+        if proxies <= 1
+            || lease.decides_alone && proxies == 2
+            || is_majority(present.count(), proxies)
+        {
+            Ok(())
+        } else {
+            Err(CommandError::LosesMajority)
         }
     }
 
@@ -226,15 +278,22 @@ impl Leases {
         Some(FencingStatus {
             lease_secs: self
                 .until(mesh)
-                .map_or(0, |at| at.since(now).div_ceil(Mono::SECOND)),
-            present: match is_recent {
-                true => count_listed(&lease.present, mesh),
-                false => 1,
+                .map_or(0, |at| at.since(now).div_ceil(Mono::SECOND))
+                .min(LEASE.as_secs()),
+            present: if is_recent && !lease.decides_alone {
+                count_listed(&lease.present, mesh)
+            } else {
+                1
             },
             proxies: mesh.listed().count(),
             awaited: mesh.listed().filter(is_awaited).collect(),
             held_moves,
             unfenced: self.unfenced().collect(),
+            half_of: self.half_of().filter(|&other| mesh.is_listed(other)),
+            stopped: lease
+                .partner
+                .stopped()
+                .filter(|&other| mesh.is_listed(other)),
         })
     }
 
@@ -294,6 +353,7 @@ impl Leases {
     /// The lease has expired. What the roll calls have shown counts no more, unless the lease was an inherited one:
     /// that process is joining already, and goes on.
     pub fn expire(&mut self, mesh: &mut Mesh) {
+        self.forbid_half(mesh);
         let Some(lease) = &mut self.0 else {
             return;
         };
@@ -301,6 +361,8 @@ impl Leases {
         if mesh.standing().is_handshaked() {
             *lease = Lease {
                 unfenced: std::mem::take(&mut lease.unfenced),
+                partner: std::mem::take(&mut lease.partner),
+                decides_alone: lease.decides_alone,
                 ..Lease::default()
             };
         }
@@ -313,7 +375,9 @@ impl Leases {
     /// a new handshake.
     pub fn begin(&self, mesh: &mut Mesh) {
         if self.is_enabled() {
-            mesh.log(Event::Notice(Notice::LeaseGranted));
+            if !self.is_half() && !self.decides_alone() {
+                mesh.log(Event::Notice(Notice::LeaseGranted));
+            }
             let was_told_less = |peer: &PeerConnection| {
                 peer.is_dialler() && peer.is_joining() && peer.exchange().has_our_backends
             };
@@ -343,7 +407,9 @@ impl Leases {
     /// The backends have changed.
     pub fn doubt_backends(&mut self, questions: &mut OpenQuestions) {
         if let Some(lease) = &mut self.0 {
-            lease.places_users = false;
+            // Nobody else can go by the earlier backends.
+            lease.places_users &=
+                lease.decides_alone && lease.is_backed && lease.awaited.is_empty();
             lease.backends_since = questions.roll_calls.next_serial();
             lease.users_told_since = lease.backends_since;
             lease.backends_countdown = Countdown::default();
@@ -408,11 +474,16 @@ impl Leases {
         lease.complain(outcome, mesh);
         lease.note_unfenced(outcome, mesh);
         lease.last_call = outcome.sent;
-        lease.present = outcome.present();
-        lease.present.extend(outcome.listed(Attendance::Dovecot));
+        lease.present = outcome.seen();
+        // Nothing shows who is behind Dovecot's director, and the ring has no promise anyway.
+        if outcome.has_dovecot() {
+            lease.present.extend(mesh.listed().map(fingerprint));
+        }
         lease.awaited = outcome.listed(Attendance::Leased).collect();
+        let has_most = is_majority(count_listed(&lease.present, mesh), mesh.listed().count());
         let is_majority = !flags.cut_short
-            && is_majority(count_listed(&lease.present, mesh), mesh.listed().count());
+            && (has_most || lease.decides_alone)
+            && lease.partner.is_passed_by(outcome);
         let is_granted = is_majority && outcome.may_get_lease && is_up_to_date(outcome, mesh);
         lease.is_backed = is_granted && outcome.serial >= lease.ring_since;
         if is_majority {
@@ -431,6 +502,9 @@ impl Leases {
             }
             lease.note_backends(outcome, writers);
         }
+        if lease.is_backed {
+            lease.change_partner(mesh, |partner, mesh| partner.lease_granted(outcome, mesh));
+        }
         Renewal {
             has_fencing: true,
             is_majority,
@@ -441,15 +515,9 @@ impl Leases {
 }
 
 impl Lease {
-    fn new(now: Mono) -> Lease {
-        Lease {
-            leftovers_until: now + RETRANSMIT,
-            ..Lease::default()
-        }
-    }
-
+    /// Whether the last roll call shows who is in the ring now.
     fn is_recent(&self, now: Mono) -> bool {
-        now.duration_since(self.last_call) < RECENT
+        self.decides_alone || now.duration_since(self.last_call) < RECENT
     }
 
     /// Lets new users be placed if a roll call shows that no proxy serves by earlier backends.
@@ -492,7 +560,15 @@ impl Lease {
         };
         let unfenced: BTreeSet<MemberId> = mesh.listed().filter(is_unfenced).collect();
         for &added in unfenced.difference(&self.unfenced) {
-            mesh.log(Event::Notice(Notice::PromiseVoid(added)));
+            let is_homing = mesh
+                .members()
+                .get(added)
+                .is_some_and(|member| member.homing);
+            mesh.log(Event::Notice(if is_homing {
+                Notice::PromiseVoid(added)
+            } else {
+                Notice::DirectorHasNoLease(added)
+            }));
         }
         if unfenced.is_empty() && !self.unfenced.is_empty() {
             mesh.log(Event::Notice(Notice::PromiseHolds));

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use super::terms::fingerprint;
 use crate::Mono;
-use homing_wire::ring::{Attendance, Fingerprint, Hash, RollCall, RollEntry};
+use homing_wire::ring::{Attendance, Fingerprint, Hash, MemberId, RollCall, RollEntry};
 
 /// The sessions at this proxy that a change has outdated, and that are not over yet.
 #[derive(Debug)]
@@ -48,6 +49,18 @@ impl RollOutcome {
     pub fn present(&self) -> BTreeSet<Fingerprint> {
         let present = self.listed(Attendance::Present);
         present.chain(self.listed(Attendance::Busy)).collect()
+    }
+
+    /// The proxies that the line has passed, and Dovecot's directors that it has gone round.
+    pub fn seen(&self) -> BTreeSet<Fingerprint> {
+        let mut seen = self.present();
+        seen.extend(self.listed(Attendance::Dovecot));
+        seen
+    }
+
+    /// Whether a proxy is among [`RollOutcome::seen`].
+    pub fn has_passed(&self, proxy: MemberId) -> bool {
+        self.seen().contains(&fingerprint(proxy))
     }
 
     /// Whether the ring has a Dovecot director, which signs no roll calls.

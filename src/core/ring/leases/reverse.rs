@@ -44,7 +44,7 @@ impl ReverseCalls {
     pub fn next_deadline(&self, tier: &TierState) -> Option<Mono> {
         let due = tier.leases().extension_due(&tier.mesh)?;
         tier.mesh
-            .has_connection(leads_left)
+            .has_connection(|peer| leads_left(peer) || is_dovecot(peer))
             .then(|| due.max(self.last_sent + RETRY))
     }
 
@@ -55,13 +55,20 @@ impl ReverseCalls {
             return;
         }
         self.last_sent = now;
+        // Beside Dovecot's director all proxies count as present, and it would not pass the line on.
+        if tier.mesh.has_connection(is_dovecot) {
+            return tier.extend_lease(now);
+        }
         let flags = RollFlags {
             is_reverse: true,
             caller_is_ending: true,
             ..RollFlags::default()
         };
         let number = tier.open_roll_call(false);
-        pass_on(new_call(number, flags, votes, tier), &mut tier.mesh);
+        let mut call = new_call(number, flags, votes, tier);
+        // The lease is of an upgrade that switches fencing on. The first ballot needs a closed ring.
+        call.voters.take_if(|version| *version == 0);
+        pass_on(call, &mut tier.mesh);
     }
 
     /// Handles a received ROLL line that goes in reverse.
@@ -140,6 +147,10 @@ fn extend_lease(call: &RollCall, votes: &Votes, tier: &mut TierState) {
 /// Whether the peer is the left, or wants to become it. Either may be a dead end.
 fn leads_left(peer: &PeerConnection) -> bool {
     !peer.is_dialler() && peer.member().is_some() && peer.is_homing()
+}
+
+fn is_dovecot(peer: &PeerConnection) -> bool {
+    peer.is_introduced() && peer.member().is_some() && !peer.is_homing()
 }
 
 fn pass_on(call: RollCall, mesh: &mut Mesh) {

@@ -97,11 +97,12 @@ impl RollCalls {
     /// When our next roll call is due. `None`: nobody needs one, or there is no way.
     fn next_call(&self, has_receipts: bool, moves: &UserMoves, tier: &TierState) -> Option<Mono> {
         let is_awaited = has_receipts || tier.awaits_roll_call();
-        let is_needed = is_awaited || moves.held() > 0 || tier.has_fencing() || self.has_left;
+        let is_needed = is_awaited
+            || moves.held() > 0
+            || tier.leases().needs_roll_calls(&tier.mesh)
+            || self.has_left;
         // They show who is in a ring of names, and by which process.
         let is_needed = is_needed || tier.mesh.is_named();
-        let has_way =
-            || can_call_roll(&tier.mesh) || tier.has_fencing() && tier.mesh.right().is_some();
         let pause = if is_awaited && tier.questions.roll_calls.is_empty() {
             SHORT_PAUSE
         } else if tier.has_fencing() && moves.held() > 0 {
@@ -109,7 +110,7 @@ impl RollCalls {
         } else {
             PAUSE
         };
-        (is_needed && has_way()).then(|| self.last_sent + pause)
+        (is_needed && has_way(tier)).then(|| self.last_sent + pause)
     }
 
     /// Sends a roll call of ours if one is due. `has_receipts`: operators wait for one.
@@ -123,10 +124,11 @@ impl RollCalls {
     ) {
         let now = tier.now().mono;
         let is_urgent = tier.questions.take_roll_call_urgency();
-        if !self
-            .next_call(has_receipts, moves, tier)
-            .is_some_and(|at| is_urgent || at <= now)
-        {
+        let is_due = match self.next_call(has_receipts, moves, tier) {
+            Some(at) => is_urgent || at <= now,
+            None => is_urgent && tier.has_fencing() && has_way(tier),
+        };
+        if !is_due {
             return;
         }
         let has_untold_users = tier.mesh.caught_up_right(table).is_none();
@@ -141,7 +143,12 @@ impl RollCalls {
                 .declares_ending(is_ending || has_untold_users, now),
             ..RollFlags::default()
         };
-        self.pass_on(new_call(number, flags, votes, tier), &mut tier.mesh);
+        let call = new_call(number, flags, votes, tier);
+        if tier.mesh.right().is_some() {
+            self.pass_on(call, &mut tier.mesh);
+        } else {
+            self.returned = Some(call);
+        }
     }
 
     /// Sends a roll call to the right, or round it if that is Dovecot's director.
@@ -154,8 +161,8 @@ impl RollCalls {
         }
     }
 
-    /// Between two Dovecots a roll call of ours goes nowhere. It counts at a tick, as if it had come over a
-    /// connection: what follows from it is then settled like any input.
+    /// A roll call of ours goes nowhere between two Dovecots, or if this proxy decides alone. It counts at a tick, as if
+    /// it had come over a connection: what follows from it is then settled like any input.
     pub fn take_returned(&mut self) -> Option<RollCall> {
         self.returned.take()
     }
@@ -245,6 +252,7 @@ impl RollCalls {
             return None;
         }
         self.sign(&mut call, ending, votes, tier);
+        detour::drop_presumed_leases(&mut call);
         Some(RollOutcome {
             serial: question.serial,
             sent: question.sent,
@@ -286,6 +294,7 @@ impl RollCalls {
         call.ending.truncate(MAX_ROLL_USERS);
         call.flags.backends_differ |= call.hosts_hash != tier.backends().hosts_hash();
         call.flags.switching |= tier.switches().is_under_way() || tier.locators().is_under_way();
+        call.flags.has_partner |= tier.leases().confirms_partner(call.caller, &tier.mesh);
         tier.leases().sign(&mut call.flags, &tier.mesh);
         call.proxies.len() <= MAX_ROLL_PROXIES
     }
@@ -302,7 +311,14 @@ impl RollCalls {
     }
 }
 
-/// A roll call of ours that nobody has signed.
+/// Whether a roll call of ours can come home.
+fn has_way(tier: &TierState) -> bool {
+    can_call_roll(&tier.mesh)
+        || tier.has_fencing() && tier.mesh.right().is_some()
+        || tier.leases().decides_alone()
+}
+
+/// A roll call of ours that nobody has signed. The only proxy of a list needs no vote.
 pub(super) fn new_call(number: u32, flags: RollFlags, votes: &Votes, tier: &TierState) -> RollCall {
     let is_named = tier.mesh.is_named();
     RollCall {
@@ -314,7 +330,7 @@ pub(super) fn new_call(number: u32, flags: RollFlags, votes: &Votes, tier: &Tier
         ending: Vec::new(),
         detour: None,
         process: is_named.then(|| tier.mesh.token()),
-        voters: (is_named && tier.has_fencing()).then(|| votes.version()),
+        voters: votes.are_needed(tier).then(|| votes.version()),
     }
 }
 

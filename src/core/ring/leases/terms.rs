@@ -8,7 +8,7 @@ use homing_wire::ring::{Fingerprint, MemberId};
 
 /// A lease lasts this long from the sending of its roll call. A dead neighbour is given up after 8 s, and the next
 /// living proxy is found within 5 s more. A reverse roll call can then extend the lease.
-pub(crate) const LEASE: Duration = Duration::from_secs(20);
+pub const LEASE: Duration = Duration::from_secs(20);
 /// The kernel of a fenced proxy may retransmit for this long after its lease.
 pub const RETRANSMIT: Duration = Duration::from_secs(10);
 /// For clocks that run at different speeds, and for a write that began just before the end of a lease.
@@ -35,7 +35,8 @@ pub(crate) fn predecessor_fingerprint(proxy: MemberId) -> Fingerprint {
     Fingerprint(!fingerprint(proxy).0)
 }
 
-/// One proxy is never a majority: it has no ring that a roll call could go round.
+/// Whether a roll call that has passed so many proxies has passed a majority. One proxy decides alone only if no other
+/// can serve ([`super::Leases::decides_alone`]).
 pub(crate) fn is_majority(present: usize, proxies: usize) -> bool {
     present > proxies.max(2) / 2
 }

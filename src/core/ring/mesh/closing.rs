@@ -80,7 +80,7 @@ impl Mesh {
     /// The other end has closed the connection, or it has failed.
     pub fn ended(&mut self, id: ConnId) {
         self.note_lost(id);
-        let Some(peer) = self.connections.remove(id) else {
+        let Some(peer) = self.connections.remove(id).filter(|peer| !peer.is_notice()) else {
             return;
         };
         let is_turned_away = peer.is_dialler() && peer.is_connected() && peer.awaits_version();

@@ -7,7 +7,7 @@ use super::connection::PeerConnection;
 use crate::ring::driver::ConnId;
 use homing_wire::ring::{Command, RingLevel};
 
-/// All connections. `ring_minor` is always the lowest version of the protocol in the ring.
+/// All connections. Searches and broadcasts leave notices out. `ring_minor` is always the lowest version of the protocol in the ring.
 #[derive(Debug, Default)]
 pub(super) struct Connections {
     by_id: BTreeMap<ConnId, PeerConnection>,
@@ -40,15 +40,22 @@ impl Connections {
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (ConnId, &PeerConnection)> {
-        self.by_id.iter().map(|(&id, peer)| (id, peer))
+        let all = self.by_id.iter().map(|(&id, peer)| (id, peer));
+        all.filter(|(_, peer)| !peer.is_notice())
     }
 
     pub fn values(&self) -> impl Iterator<Item = &PeerConnection> {
-        self.by_id.values()
+        self.by_id.values().filter(|peer| !peer.is_notice())
+    }
+
+    /// The connections that only tell removed proxies of that.
+    pub fn notices(&self) -> Vec<ConnId> {
+        let notices = self.by_id.iter().filter(|(_, peer)| peer.is_notice());
+        notices.map(|(&id, _)| id).collect()
     }
 
     pub fn any(&self, wanted: impl Fn(&PeerConnection) -> bool) -> bool {
-        self.by_id.values().any(wanted)
+        self.values().any(wanted)
     }
 
     pub fn ids(&self, wanted: impl Fn(&PeerConnection) -> bool) -> Vec<ConnId> {
@@ -76,7 +83,7 @@ impl Connections {
         let min_level = command.min_level();
         // Nearly always all peers have the same version, and so the same line.
         let mut written_for = None;
-        for peer in self.by_id.values_mut() {
+        for peer in self.by_id.values_mut().filter(|peer| !peer.is_notice()) {
             if peer.awaits_version() || !peer.takes(min_minor, min_level) || !wanted(peer) {
                 continue;
             }
@@ -118,7 +125,7 @@ impl Connections {
             let command = Command::Users(users.borrowed());
             self.write_to(|peer| peer.is_other_than(*except), &command, ring_minor);
         }
-        if !self.by_id.values().all(takes_many) {
+        if !self.values().all(takes_many) {
             for news in &all {
                 let command = Command::User {
                     hash: news.hash,

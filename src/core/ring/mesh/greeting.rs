@@ -6,6 +6,7 @@ use super::Mesh;
 use super::clocks::{CLOCK_DIFFERENCE, Correction};
 use super::connection::{PeerConnection, PeerVersion, TlsStep};
 use super::names::MIXED;
+use super::notices::REMOVED;
 use super::too_old::WAITING;
 use crate::members::MeRefused;
 use crate::ring::driver::{ConnId, Event, Level, Output, Tls};
@@ -22,7 +23,7 @@ impl Mesh {
             .connections
             .values()
             .filter(|peer| !peer.is_introduced());
-        if !self.members.admits(source) {
+        if !self.members.admits(source) && !self.has_removed_at(source) {
             Some("it is not in the list of proxies")
         } else if self.awaits_too_old() {
             Some(WAITING)
@@ -139,7 +140,7 @@ impl Mesh {
         if !self.settle_tls(id, offers_tls) {
             return false;
         }
-        if is_too_old {
+        if is_too_old && !self.is_notice(id) {
             self.too_old_version_received(id, version);
             return false;
         }
@@ -148,11 +149,22 @@ impl Mesh {
         };
         peer.accept_version(version);
         let is_dialler = peer.is_dialler();
+        let is_removed = !is_dialler && !self.members.admits(peer.address());
+        if peer.is_notice() {
+            self.give_notice(id, version.level);
+            return false;
+        }
         if let Some(member) = peer.member() {
             self.members.note_program(member, peer.is_homing());
             self.forget_too_old(member);
         }
+        if is_removed {
+            self.send_removals(id);
+            self.close(id, REMOVED, Level::Debug);
+            return false;
+        }
         if self.proves_no_member(id) {
+            self.send_removals(id);
             self.close(id, &MeRefused::UnlistedName.to_string(), Level::Warning);
             return false;
         }

@@ -33,9 +33,10 @@ impl Mesh {
         self.rewirings
     }
 
-    /// Adds a member that another proxy has named. Returns false if there is no room for it, or the list is fixed.
-    pub(super) fn learn_of(&mut self, who: MemberId) -> bool {
-        if self.is_list_fixed {
+    /// Adds a member that another proxy has named. Returns false if there is no room for it, the list is fixed, or a
+    /// record keeps it out.
+    pub fn learn_of(&mut self, who: MemberId) -> bool {
+        if self.is_list_fixed || self.removals().excludes(who) {
             return self.is_listed(who);
         }
         match self.members.add(who) {
@@ -99,13 +100,21 @@ impl Mesh {
     /// Removes another member, tells the others, and closes its connections. `sender`: the neighbour that has told us,
     /// or `None` at an operator's command. Returns false if the member is not listed.
     pub fn remove_member(&mut self, who: MemberId, sender: Option<MemberId>) -> bool {
-        if self.is_list_fixed || !self.members.remove(who) {
+        if self.is_list_fixed || who == self.me() || !self.is_listed(who) {
             return false;
         }
         self.log(match sender {
             Some(_) => Event::Member(who, false),
             None => Event::Ordered(Change::Removed(who)),
         });
+        self.drop_member(who, sender)
+    }
+
+    /// As [`Mesh::remove_member`], also from a fixed list, and without a line in the log.
+    pub(super) fn drop_member(&mut self, who: MemberId, sender: Option<MemberId>) -> bool {
+        if !self.members.remove(who) {
+            return false;
+        }
         self.timers.start(Timer::Purge, self.now.mono + PURGE);
         self.events.push_back(MeshEvent::MembersChanged);
         // The one that is removed gets the line too: else it would not know why it is cut off.
@@ -124,6 +133,7 @@ impl Mesh {
 
     /// Gives a proxy another locator. Returns whether it is in the list.
     pub fn relocate(&mut self, who: MemberId, locator: SocketAddr) -> bool {
+        self.relocate_notices(who, locator);
         self.members.relocate(who, locator)
     }
 

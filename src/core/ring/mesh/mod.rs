@@ -16,6 +16,7 @@
 //! | `probing` | PING, and neighbours that are silent |
 //! | `tunnel` | a right that is reached through other proxies |
 //! | `membership` | proxies that join, restart or are removed |
+//! | `notices` | proxies whose removal is a record, and how they are told |
 //! | `names` | proxies that are known by name: where they are, and who is admitted |
 //! | `processes` | two processes of one name |
 //! | `refusals` | proxies that do not let this one in |
@@ -30,7 +31,7 @@ use super::driver::{ConnId, Event, Limits, Now, Output};
 use super::timers::TimerTable;
 use crate::Mono;
 use crate::members::Members;
-use homing_wire::ring::{MemberId, Segment};
+use homing_wire::ring::{MemberId, RingLevel, Segment};
 
 mod announcements;
 pub(crate) mod clocks;
@@ -43,6 +44,7 @@ mod joining;
 mod membership;
 mod names;
 mod neighbours;
+mod notices;
 mod probing;
 mod processes;
 mod refusals;
@@ -56,6 +58,7 @@ pub(crate) use announcements::News;
 pub(crate) use connection::{Exchange, HomeTransfer, PeerConnection, PeerVersion};
 use connections::Connections;
 use joining::Joining;
+use notices::Notices;
 use processes::Processes;
 pub(crate) use standing::Standing;
 
@@ -72,6 +75,10 @@ pub(crate) enum MeshEvent {
     MembersChanged,
     /// Nobody can be reached, and this proxy may serve alone.
     Alone,
+    /// Nobody can be reached, and this proxy goes on looking.
+    NobodyReached,
+    /// This removed proxy has turned out to be a program that never serves as a half.
+    CannotBeHalf(MemberId),
 }
 
 /// See the module's page.
@@ -84,6 +91,7 @@ pub(crate) struct Mesh {
     standing: Standing,
     joining: Joining,
     processes: Processes,
+    notices: Notices,
     /// The list is that of the voters, and no line of a single proxy changes it.
     is_list_fixed: bool,
     /// The proxy that last accepted a connection of ours and closed it without a word.
@@ -121,6 +129,7 @@ impl Mesh {
             joining: Joining::default(),
             members,
             processes: Processes::new(first_number),
+            notices: Notices::default(),
             is_list_fixed: false,
             connections: Connections::default(),
             left: None,
@@ -248,6 +257,12 @@ impl Mesh {
     /// Whether the peer of a connection has said that it is Homing.
     pub fn is_homing_at(&self, id: ConnId) -> bool {
         self.connection(id).is_some_and(PeerConnection::is_homing)
+    }
+
+    /// Whether the right has announced all extensions of this program.
+    pub fn has_right_of_own_level(&self) -> bool {
+        let right = self.right.and_then(|id| self.connection(id));
+        right.is_some_and(|peer| peer.takes(0, RingLevel::OWN))
     }
 
     /// Panics where the mesh contradicts itself.

@@ -62,6 +62,7 @@ impl Mesh {
 
     /// DNS has given an address for a member. Connections to the old one stay until they fail.
     pub fn located(&mut self, who: MemberId, locator: SocketAddr) {
+        self.relocate_notices(who, locator);
         let has_waited = self.awaits_own_name();
         if self.members.locator(who) == locator || !self.members.relocate(who, locator) {
             return;

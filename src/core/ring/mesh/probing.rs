@@ -38,6 +38,7 @@ impl Mesh {
             self.members.purge();
         }
         self.tick_search();
+        self.tick_notices();
     }
 
     fn handle_timeout(&mut self, id: ConnId, due: Due) {

@@ -21,9 +21,14 @@ impl Mesh {
         rejecting.collect()
     }
 
+    /// Whether this proxy must not serve: an operator has removed it, or a majority refuses it.
+    pub fn is_excluded(&self) -> bool {
+        self.removals().excludes(self.me()) || self.is_refused_by_majority()
+    }
+
     /// Whether this is a named proxy outside of a ring, and a majority of its list has proved itself and refuses it.
     /// That majority serves without it. Proxies that are dead, or that prove nothing, may serve nobody.
-    pub fn is_refused_by_majority(&self) -> bool {
+    fn is_refused_by_majority(&self) -> bool {
         if !self.is_named() || self.has_both_neighbours() {
             return false;
         }

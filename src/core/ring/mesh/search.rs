@@ -79,11 +79,15 @@ impl Mesh {
             return;
         }
         match self.members.unreachable(now) {
+            _ if self.standing.decides_alone() && self.may_serve_alone() => return self.go_alone(),
             Unreachable::TryAgain => self.timers.set(Timer::Reconnect, now + GRACE_PAUSE),
-            Unreachable::Alone if self.may_serve_alone() => self.go_alone(),
+            Unreachable::Alone if self.may_serve_alone() => return self.go_alone(),
             Unreachable::Alone => {
                 self.timers.start(Timer::Search, now + GRACE_PAUSE);
             }
+        }
+        if !self.left_can_carry() {
+            self.events.push_back(MeshEvent::NobodyReached);
         }
     }
 
@@ -184,7 +188,7 @@ impl Mesh {
     /// A dial has failed.
     pub fn dial_failed(&mut self, id: ConnId) {
         self.note_rejection(id, None);
-        let Some(peer) = self.connections.remove(id) else {
+        let Some(peer) = self.connections.remove(id).filter(|peer| !peer.is_notice()) else {
             return;
         };
         if let Some(member) = peer.member() {
@@ -199,14 +203,14 @@ impl Mesh {
         }
     }
 
-    /// Whether this proxy may serve alone. Not with fencing, not beside a majority that refuses this proxy, and not
+    /// Whether this proxy may serve alone. With fencing only if no other one can serve. Not if it is excluded, and not
     /// apart from a left that is alive: a tunnel can close the ring through it. A handshake that has stalled shows
     /// another proxy too.
     pub fn may_serve_alone(&self) -> bool {
         self.join_kind() != Some(JoinKind::Stalled)
-            && !self.standing.needs_majority()
+            && (!self.standing.needs_majority() || self.standing.decides_alone())
             && !self.left_can_carry()
-            && !self.is_refused_by_majority()
+            && !self.is_excluded()
     }
 
     /// Nobody can be dialled. Those who dialled us are presumed to be gone as well: a ring that passes lines on in one

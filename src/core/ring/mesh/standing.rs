@@ -15,6 +15,7 @@ pub(crate) struct Standing {
     min_version: u32,
     is_rejoining: bool,
     needs_majority: bool,
+    decides_alone: bool,
     begun_alone_until: Option<Mono>,
     is_resuming: bool,
     /// The snapshot may no longer show this standing, or the connections.
@@ -34,6 +35,7 @@ impl Standing {
             min_version: MINOR,
             is_rejoining: false,
             needs_majority: false,
+            decides_alone: false,
             begun_alone_until: None,
             is_resuming: false,
             has_changed: false,
@@ -106,13 +108,29 @@ impl Standing {
         self.is_resuming = is_resuming;
     }
 
-    /// With fencing this proxy never serves alone.
+    /// With fencing this proxy is synced only as a majority.
     pub fn require_majority(&mut self) {
         self.needs_majority = true;
     }
 
     pub fn needs_majority(&self) -> bool {
         self.needs_majority
+    }
+
+    /// With fencing: whether no other proxy can serve, so that this one is a majority by itself.
+    pub fn decides_alone(&self) -> bool {
+        self.decides_alone
+    }
+
+    pub fn set_decides_alone(&mut self, decides_alone: bool) {
+        self.decides_alone = decides_alone;
+    }
+
+    /// This proxy has the whole table. A half is handshaked without being synced.
+    pub fn set_handshaked(&mut self) {
+        self.is_handshaked = true;
+        self.has_been_handshaked = true;
+        self.set_open(false);
     }
 
     /// This proxy has begun alone. Until then saved users may be left that no other proxy has compared with its own.
@@ -139,9 +157,7 @@ impl Standing {
             self.sync_since = Some(now);
         }
         self.is_synced = true;
-        self.is_handshaked = true;
-        self.has_been_handshaked = true;
-        self.set_open(false);
+        self.set_handshaked();
     }
 
     pub(super) fn set_unsynced(&mut self, now: Wall) {

@@ -39,7 +39,8 @@ fn is_comparison(question: &HomeQuestion) -> bool {
 fn is_cut_off(round: &HomesRound, tier: &TierState) -> bool {
     round.hops <= 1
         && tier.mesh.standing().needs_majority()
-        && tier.mesh.listed().count() > 1
+        && !tier.leases().decides_alone()
+        && !tier.leases().is_half()
         && !tier.mesh.neighbours().any(PeerConnection::is_established)
 }
 

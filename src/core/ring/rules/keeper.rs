@@ -73,7 +73,7 @@ impl RulesKeeper {
     pub fn new(configured: ConfiguredRules, tier: &mut TierState) -> RulesKeeper {
         let stance = match configured.service {
             Service::Witness => Stance::Uninvolved,
-            _ if tier.is_handshaked() && !tier.has_fencing() => Stance::Serving,
+            _ if tier.is_handshaked() => Stance::Serving,
             _ => Stance::Opening,
         };
         let now = tier.now();
@@ -186,6 +186,9 @@ impl RulesKeeper {
         };
         if let Some(obstacle) = any_obstacle(&new, &peers) {
             return Err(Refusal::Differs(obstacle));
+        }
+        if tier.leases().is_half() {
+            return Err(Refusal::Half(first.setting.clone()));
         }
         if self.is_draining() && peers.iter().any(|peer| peer.stance != Stance::Uninvolved) {
             return Err(Refusal::HasClients(first.setting.clone()));
@@ -396,7 +399,10 @@ impl RulesKeeper {
 
     /// Whether this proxy would know by now of one that contradicts `rules`.
     fn is_informed(&self, rules: &[PlacementRule], tier: &TierState) -> bool {
-        if tier.has_fencing() {
+        if tier.leases().is_half() {
+            // The other half can take no rules that this one has not heard.
+            !self.others.knows_other_rules(rules)
+        } else if tier.has_fencing() {
             let now = tier.now().mono;
             !self.is_outdated
                 && !tier.leases().is_fenced(&tier.mesh)

@@ -36,6 +36,8 @@ impl TierState {
         let now = self.now().mono;
         self.rounds.interrupt(&mut self.mesh);
         self.mesh.standing_mut().begin_rejoining();
+        self.forbid_half();
+        self.doubt_new_users();
         self.mesh.members_mut().begin_grace(now);
         self.mesh.members_mut().begin_search();
         self.close_pairs();
@@ -219,8 +221,14 @@ impl TierState {
     /// A roll call of ours is home. It may extend the lease, and let new users in.
     pub fn renew_lease(&mut self, outcome: &RollOutcome, ending: &EndingSessions) -> Renewal {
         let placed_users = self.leases.may_place_users();
+        let half_of = self.leases.half_of();
         let renewal = self.leases.renew(outcome, ending, &mut self.mesh);
         self.is_stale |= self.leases.may_place_users() != placed_users;
+        self.confirm_hash_ring(outcome, renewal);
+        if let Some(missing) = half_of.filter(|_| !self.leases.is_half()) {
+            self.mesh.log(Event::Notice(Notice::PartnerIsBack(missing)));
+        }
+        self.show_partner();
         renewal
     }
 

@@ -8,6 +8,7 @@
 //! | `content` | changes of backends, records and all else that a snapshot shows |
 //! | `closures` | tags and named backends whose logins wait for a change |
 //! | `agreement` | what a change of the ring means for SYNC and for the lease |
+//! | `halves` | what the other proxy of two means for the snapshot |
 //! | `entries` | changes of the user table |
 //! | `rounds` | SYNC: whether all proxies agree |
 //! | `questions` | the table of questions that are on their way round the ring |
@@ -37,11 +38,13 @@ mod agreement;
 mod closures;
 mod content;
 mod entries;
+mod halves;
 pub(crate) mod questions;
 mod recent_lines;
 mod rounds;
 pub(crate) mod settings;
 
+use halves::Unconfirmed;
 use questions::OpenQuestions;
 use recent_lines::RecentLines;
 use rounds::Rounds;
@@ -61,6 +64,7 @@ pub(crate) struct TierState {
     builder: SnapshotBuilder,
     rounds: Rounds,
     leases: Leases,
+    unconfirmed: Unconfirmed,
     rules_gate: RulesGate,
     /// The proxies that have placed users. An entry has only two bytes for that, so it has the position here.
     deciders: Vec<MemberId>,
@@ -92,6 +96,7 @@ impl TierState {
             rounds: Rounds::new(now),
             questions,
             leases: Leases::default(),
+            unconfirmed: Unconfirmed::default(),
             rules_gate: RulesGate::Open,
             drains: Drains::default(),
             switches: Switches::default(),
@@ -124,8 +129,7 @@ impl TierState {
             self.mesh.next_deadline(),
             self.rounds.next_deadline(),
             self.questions.next_deadline(),
-            self.leases.until(&self.mesh),
-            self.leases.informed_until(),
+            self.leases.next_deadline(&self.mesh),
         ];
         deadlines.into_iter().flatten().min()
     }
@@ -181,7 +185,7 @@ impl TierState {
     /// What the next snapshot says of the ring.
     pub fn ring_state(&self) -> RingState {
         let standing = self.mesh.standing();
-        let synced = standing.is_synced() && self.leases.may_place_users();
+        let synced = standing.is_synced() && self.leases.may_place_users() || self.leases.is_half();
         RingState {
             handshaked: standing.is_handshaked(),
             synced,
@@ -229,10 +233,15 @@ impl TierState {
         self.mesh.standing_mut().mark_published();
         self.end_void_drains();
         let state = self.ring_state();
-        if RingState::of(&self.snapshot) == state && !self.builder.has_changed() {
+        if RingState::of(&self.snapshot) == state
+            && self.snapshot.half.is_some() == self.leases.is_half()
+            && !self.builder.has_changed()
+        {
             return;
         }
-        self.snapshot = Arc::new(self.builder.snapshot(state));
+        let mut snapshot = self.builder.snapshot(state);
+        self.complete_snapshot(&mut snapshot);
+        self.snapshot = Arc::new(snapshot);
         self.has_idle_backend = self.backends().iter().any(|backend| !takes_users(backend));
         self.recent_lines.forget();
         if has_switched {
@@ -251,6 +260,7 @@ impl TierState {
     /// The users of a backend are forgotten, because it was removed or flushed.
     pub fn note_lost_users(&mut self) {
         self.doubt_backends();
+        self.doubt_new_users();
         self.has_lost_users = true;
         self.is_stale = true;
     }

@@ -148,10 +148,12 @@ impl Ballots {
     }
 
     /// Begins a campaign if one is needed, and sends its line when that is due. A change that is accepted here and not
-    /// decided needs one too, since its proposer may be gone.
-    pub fn advance(&mut self, votes: &mut Votes, tier: &mut TierState) {
+    /// decided needs one too, since its proposer may be gone. Returns the voters that the only voter has decided.
+    pub fn advance(&mut self, votes: &mut Votes, tier: &mut TierState) -> Option<Voters> {
         let now = tier.now().mono;
-        let is_possible = votes.has_started() && tier.mesh.has_both_neighbours();
+        let is_alone = votes.electorate(&tier.mesh) == [tier.mesh.me()];
+        let is_possible = votes.has_started() && (is_alone || tier.mesh.has_both_neighbours());
+        let mut decided = None;
         let is_needed = is_possible && (votes.is_undecided() || self.wish(votes, tier).is_some());
         let is_current = |own: &Campaign| votes.is_subject_of(own.ballot(), &tier.mesh);
         self.campaign.take_if(|own| !is_needed || !is_current(own));
@@ -162,9 +164,12 @@ impl Ballots {
             && let Some(mut ballot) = campaign.take_due(now)
         {
             // Without our own promise on disk the next process might use this number for other voters.
-            match votes.sign_ballot(&mut ballot, &tier.mesh) {
-                true => pass_on(ballot, tier),
-                false => campaign.repeat_soon(now),
+            if !votes.sign_ballot(&mut ballot, &tier.mesh) {
+                campaign.repeat_soon(now);
+            } else if is_alone {
+                decided = self.is_home(ballot, votes, tier);
+            } else {
+                pass_on(ballot, tier);
             }
         }
         let next_send = self.campaign.as_ref().map(Campaign::next_send);
@@ -172,6 +177,7 @@ impl Ballots {
         let next_look = self.command.map(|_| now + LOOK);
         let next = next_send.into_iter().chain(next_look).min();
         tier.mesh.timers_mut().set(Timer::Ballots, next);
+        decided
     }
 
     fn first_ballot(&self, votes: &Votes, tier: &TierState) -> Ballot {
@@ -205,7 +211,9 @@ impl Ballots {
         if ballot.number.proposer == tier.mesh.token() {
             return self.is_home(ballot, votes, tier);
         }
-        votes.sign_ballot(&mut ballot, &tier.mesh);
+        if !votes.replaces_partner(&ballot, tier) {
+            votes.sign_ballot(&mut ballot, &tier.mesh);
+        }
         let is_ours_later = |own: &Campaign| own.ballot().number > ballot.number;
         if votes.is_subject_of(&ballot, &tier.mesh)
             && !self.campaign.as_ref().is_some_and(is_ours_later)

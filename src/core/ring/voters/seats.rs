@@ -75,6 +75,11 @@ impl Seats {
         self.seats.contains_key(&member)
     }
 
+    /// The process that holds a seat.
+    pub fn holder(&self, member: MemberId) -> Option<ProcessToken> {
+        self.seats.get(&member)?.holder
+    }
+
     /// Whether this process holds the seat of its name.
     pub fn is_held_by_us(&self, mesh: &Mesh) -> bool {
         let seat = self.seats.get(&mesh.me());
@@ -133,10 +138,12 @@ impl Seats {
         next
     }
 
-    /// The next version, with a vacant seat for `member`.
+    /// The next version, with a vacant seat for `member`, and without those of proxies that a record has removed.
     pub fn with(&self, member: MemberId, mesh: &Mesh) -> Voters {
         let mut next = self.next_version(mesh);
         next.pause = OLD_LEASES;
+        next.seats
+            .retain(|seat| !mesh.removals().excludes(seat.member));
         next.seats.push(Seat {
             member,
             holder: None,

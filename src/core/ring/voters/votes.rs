@@ -10,10 +10,11 @@ use super::acceptor::Acceptor;
 use super::seats::Seats;
 use crate::Mono;
 use crate::ring::driver::{ConnId, Output, VoteObstacle};
-use crate::ring::leases::RETRANSMIT;
+use crate::ring::leases::{RETRANSMIT, other_of_two};
 use crate::ring::mesh::Mesh;
+use crate::ring::tier::TierState;
 use crate::ring::timers::Timer;
-use homing_wire::ring::{Ballot, Command, MemberId, RollCall, SavedVotes, Voters};
+use homing_wire::ring::{Ballot, BallotPhase, Command, MemberId, RollCall, SavedVotes, Voters};
 use homing_wire::time::nanos;
 
 /// See the module's page. In a ring of addresses it stays empty.
@@ -149,10 +150,43 @@ impl Votes {
         self.acceptor.promised.map_or(0, |number| number.round)
     }
 
-    /// The names by which a ballot is counted: the voters, or the list of a ring that has none yet.
+    /// Whether a lease needs a vote. The only proxy of a list has no other process to fear that one could stop.
+    pub fn are_needed(&self, tier: &TierState) -> bool {
+        tier.mesh.is_named() && tier.has_fencing() && tier.mesh.listed().count() > 1
+    }
+
+    /// Whether the caller of a roll call holds the vote of its name. In a ring of addresses each does.
+    pub fn is_holder(&self, call: &RollCall) -> bool {
+        let holder = || self.seats()?.holder(call.caller);
+        call.voters.is_none() || call.process.is_some() && holder() == call.process
+    }
+
+    /// Whether a ballot would take the vote from the other proxy of two, which may be serving as a half.
+    pub(super) fn replaces_partner(&self, ballot: &Ballot, tier: &TierState) -> bool {
+        let (BallotPhase::Accept(voters), Some(seats)) = (&ballot.phase, self.seats()) else {
+            return false;
+        };
+        let is_replaced = |other| {
+            let seat = voters.seats.iter().find(|seat| seat.member == other);
+            let holder = seats.holder(other);
+            holder.is_some() && seat.is_some_and(|seat| seat.holder != holder)
+        };
+        tier.has_fencing()
+            && !tier.leases().decides_alone()
+            && self.is_seated(&tier.mesh)
+            && other_of_two(&tier.mesh).is_some_and(is_replaced)
+    }
+
+    /// The names by which a ballot is counted: the voters that are not removed by a record, or the list of a ring that has
+    /// no voters yet.
     pub(super) fn electorate(&self, mesh: &Mesh) -> Vec<MemberId> {
         match &self.seats {
-            Some(seats) => seats.members().collect(),
+            Some(seats) => {
+                let members = seats.members();
+                members
+                    .filter(|&member| !mesh.removals().excludes(member))
+                    .collect()
+            }
             None => mesh.listed().collect(),
         }
     }

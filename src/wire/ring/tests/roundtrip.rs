@@ -200,7 +200,7 @@ fn a_line_of_level_5() -> BoxedStrategy<Command<'static>> {
         });
     let proxies = prop::collection::vec(a_roll_entry(), MAX_ROLL_PROXIES);
     let ending = prop::collection::vec(any::<Hash>(), MAX_ROLL_USERS);
-    let numbers = any::<(u32, u32, [bool; 13], Option<u8>)>();
+    let numbers = any::<(u32, u32, [bool; 14], Option<u8>)>();
     let roll = (an_id(), numbers, proxies, ending).prop_map(
         |(caller, (number, hosts_hash, flags, detour), proxies, ending)| RollCall {
             caller,
@@ -222,6 +222,7 @@ fn a_line_of_level_5() -> BoxedStrategy<Command<'static>> {
                 has_lasting_sessions: flags[10],
                 caller_is_ending: flags[11],
                 is_reverse: flags[12],
+                has_partner: flags[13],
             },
             proxies,
             ending,
@@ -339,6 +340,7 @@ fn a_line_about_tasks() -> BoxedStrategy<Command<'static>> {
     prop_oneof![
         Just(Command::AskFirst),
         Just(Command::Keepalive),
+        any::<u32>().prop_map(Command::Goodbye),
         question,
         name,
         evacuation,

@@ -61,7 +61,7 @@ fn start(running: usize) -> Tier {
 fn a_joining_proxy_logs_users_in_before_it_has_the_table() {
     let tier = start(1);
     let [hashed, drained] = [0, 1].map(|backend| tier.backend(backend));
-    let mut link = Link::dial(&tier, "homing=20");
+    let mut link = Link::dial(&tier, "homing=21");
     link.say(&format!(
         "HOST-HAND-START\t1\nHOST\t{hashed}\t100\t\tU0\t\nHOST\t{drained}\t0\t\tU0\t\nHOST-HAND-END\t1"
     ));
@@ -95,7 +95,7 @@ fn a_proxy_of_the_ring_answers_and_enters_no_user() {
     tier.wait_for_ring();
     tier.log_in(0, "known");
     let home = tier.backend(tier.backend_of(0, "known").unwrap());
-    let mut link = Link::dial(&tier, "homing=20\tjoining");
+    let mut link = Link::dial(&tier, "homing=21\tjoining");
     let [known, made_up] = ["known", "made-up"].map(hash);
     link.say(&format!("PEEK\t{known}\t\nPEEK\t{made_up}\t"));
     assert!(

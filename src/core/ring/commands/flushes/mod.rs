@@ -185,10 +185,14 @@ impl Flushes {
         if !tier.is_synced() {
             self.closings().for_each(Closing::ring_is_unsynced);
             // They would wait for as long as the partition lasts.
-            if tier.leases().is_fenced(&tier.mesh) {
+            let leases = tier.leases();
+            let fenced = leases
+                .is_fenced(&tier.mesh)
+                .then_some(CommandError::NoMajority);
+            if let Some(error) = leases.half_of().map(CommandError::Half).or(fenced) {
                 let all = self.active.drain(..).chain(self.deferred.drain(..));
                 let tickets = all.map(|flush| flush.ticket);
-                replies.fail_all(tickets, CommandError::NoMajority, &mut tier.mesh);
+                replies.fail_all(tickets, error, &mut tier.mesh);
             }
             return;
         }

@@ -104,6 +104,8 @@ pub(crate) enum Dial {
     Right { expects_homing: bool },
     /// Only to find out whether the host of this silent neighbour is there.
     Knock(ConnId),
+    /// Only to tell a removed proxy of that.
+    Notice,
 }
 
 /// One connection, over a socket or through a tunnel.
@@ -159,6 +161,8 @@ pub(crate) struct PeerConnection {
     probed: Option<Mono>,
     /// This connection only finds out whether the host of that neighbour answers.
     knocks_for: Option<ConnId>,
+    /// This connection only tells a removed proxy of that.
+    is_notice: bool,
     /// The peer is being pinged because another proxy wants its place.
     is_challenged: bool,
     /// When the peer was sent CONNECT. What it sends is discarded from then on.
@@ -210,6 +214,7 @@ impl PeerConnection {
             ping: None,
             probed: None,
             knocks_for: None,
+            is_notice: false,
             is_challenged: false,
             sent_away: None,
             close_at: None,
@@ -232,6 +237,7 @@ impl PeerConnection {
         match purpose {
             Dial::Right { expects_homing } => peer.expects_homing = expects_homing,
             Dial::Knock(neighbour) => peer.knocks_for = Some(neighbour),
+            Dial::Notice => peer.is_notice = true,
         }
         peer
     }
@@ -263,6 +269,11 @@ impl PeerConnection {
     /// Whether this proxy has dialled the connection.
     pub fn is_dialler(&self) -> bool {
         self.role == Role::Dialler
+    }
+
+    /// See [`Dial::Notice`].
+    pub fn is_notice(&self) -> bool {
+        self.is_notice
     }
 
     /// False: the peer is Dovecot's director, or has not said VERSION yet.
