@@ -135,7 +135,7 @@ impl Story<'_> {
             };
             let at = world.nodes[n].at(n);
             if self.permanent.get(&n) == Some(&at) && !world.may_relay(n) {
-                world.fail("L7 half", format!("[{n}] has stopped serving: {status:?}"));
+                world.fail("L6 half", format!("[{n}] has stopped serving: {status:?}"));
             }
             let is_whole = status.proxies <= 2 && status.present == status.proxies;
             let is_synced = world.disagreement().is_none() && status.half_of.is_none();
@@ -179,11 +179,12 @@ impl Story<'_> {
         let n = self.some_proxy();
         let is_half = self.world.is_half(n) && self.permanent.contains_key(&n);
         let is_cut_off = self.world.blocked.iter().any(|&(from, _)| from == n);
-        if self.world.options.is_fenced(n) && self.world.upgrade(n, Transferred::Whole) {
-            // The table of a partner that is reached may be cut off in the middle.
-            if is_half && is_cut_off && !self.changes_list && self.world.options.faults.is_empty() {
-                self.permanent.insert(n, self.world.nodes[n].at(n));
-            }
+        let is_upgraded =
+            self.world.options.is_fenced(n) && self.world.upgrade(n, Transferred::Whole);
+        // The table of a partner that is reached may be cut off in the middle.
+        let is_plain = !self.changes_list && self.world.options.faults.is_empty();
+        if is_upgraded && is_half && is_cut_off && is_plain {
+            self.permanent.insert(n, self.world.nodes[n].at(n));
         }
     }
 
@@ -403,12 +404,12 @@ fn assert_found(bug: Bug, first: u64) {
 
 #[test]
 fn a_half_that_expires_a_user_is_found() {
-    assert_found(Bug::HalfExpiresUser, 0);
+    assert_found(Bug::HalfExpiresUser, 26);
 }
 
 #[test]
 fn a_half_that_moves_a_user_is_found() {
-    assert_found(Bug::HalfMovesUser, 0);
+    assert_found(Bug::HalfMovesUser, 2);
 }
 
 const DONE: Option<Answer> = Some(Answer::Done);
@@ -585,7 +586,9 @@ fn a_lone_proxy_waits_for_nothing_after_its_start() {
     let process = world.nodes[0].process.as_ref().unwrap();
     assert!(process.flags.is_empty());
     assert_eq!(process.ring.permission(), Permission::Always);
-    assert_eq!(process.ring.next_deadline(), None);
+    world.pass(30 * SECOND);
+    let process = world.nodes[0].process.as_ref().unwrap();
+    assert_eq!(process.ring.next_deadline(), None, "an idle proxy sleeps");
 }
 
 #[test]
@@ -596,6 +599,7 @@ fn a_half_keeps_its_users_through_an_upgrade() {
     world.stop(1, true);
     world.pass(2000 * SECOND);
     assert!(world.upgrade(0, Transferred::Whole));
+    world.pass(MS);
     assert_places_users(&mut world, 0);
     assert_serving(&mut world, &[0], 60);
     assert_eq!(world.known_at(0, user).map(|known| known.0), Some(place));

@@ -149,8 +149,8 @@ impl Partner {
         };
         // Proxies that are never a half do not say which list they have.
         let cannot_confirm = outcome.call.flags.unfenced || !mesh.has_right_of_own_level();
-        let is_joint = has_confirmed || cannot_confirm && outcome.has_passed(other);
-        if !is_joint {
+        // A process without the vote of its name signs as a guest, and has not been passed.
+        if !outcome.has_passed(other) || !has_confirmed && !cannot_confirm {
             return;
         }
         let took = outcome.home.duration_since(outcome.sent).as_secs();
