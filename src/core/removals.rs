@@ -84,6 +84,17 @@ mod tests {
     use crate::Wall;
 
     #[test]
+    fn the_first_format_of_removals_in_the_file_opens_whole() {
+        let file = include_bytes!("../../tests/golden/state/records-1-removals");
+        let records = Records::from_file(file).unwrap();
+        assert_eq!(records.to_file(), file);
+        let [first, second] = [1, 2].map(|host| MemberId::new([10, 0, 0, host].into(), 9090));
+        let removals = Removals::of(&records);
+        assert_eq!(removals.excluded(), [second].into());
+        assert_eq!(removals.remover_of(second), Some(first));
+    }
+
+    #[test]
     fn of_two_proxies_that_have_removed_each_other_the_lower_one_stays() {
         let [low, high, third] = [1, 2, 3].map(|host| MemberId::new([10, 0, 0, host].into(), 9090));
         let mut records = Records::default();
