@@ -416,6 +416,7 @@ fn of_two_a_holder_that_may_still_run_is_replaced_only_by_force() {
     cluster.world.end_proxy(second, false);
     let removal = cluster.world.forced_removal(third);
     assert_eq!(cluster.command(0, removal), Some(Answer::Done));
+    cluster.assert_serving(&[0], 1);
     let addition = TierCommand::AddProxy(member(1));
     assert_eq!(cluster.command(0, addition), Some(Answer::Done));
     cluster.await_whole(60);
