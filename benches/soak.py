@@ -34,7 +34,7 @@ INTERVAL = 10  # seconds between two samples
 MEASURE = 10  # seconds in which the most is measured
 USERS = 100_000
 NEW_SHARE = 0.02
-EXPIRE = 120  # seconds until a user is forgotten
+EXPIRE = 180  # seconds until a user is forgotten: the least that a ring accepts
 # What the last third may have more than the second, in its middle: pages that the allocator gives back late.
 GROWTH = 1.03
 NETWORK = "127.0.83"

@@ -65,14 +65,15 @@ declare_settings! {
     /// 0: never. A named proxy is also looked up when a connection to it fails. It does not apply to named backends.
     resolve_interval: Duration = "60 s", Live, range(0, 86_400);
 
-    /// How long a user stays on its backend after its last activity. Must be the same on all proxies.
+    /// How long a user stays on its backend after its last activity. Must be the same on all proxies, and in a
+    /// ring with director_fencing at least 3 min.
     /// Drain all proxies to change it: see docs/operate/upgrades.md.
     director_user_expire: u32 = "15 min", Restart, kind(Kind::Time), at_least(10),
         placement_rule(RuleScope::Ring, |config| config.director_user_expire);
 
-    /// A proxy serves only under a lease from a majority of the proxies, so that a partition cannot put a user on
-    /// two backends. Needs three proxies, and must be the same on all. See docs/guides/fencing.md.
-    director_fencing: bool = "no", Restart;
+    /// Only a majority of the proxies may move users, so that a partition cannot put a user on two backends. Switch it
+    /// off, on all proxies, only if the storage tolerates two writers. See docs/guides/fencing.md.
+    director_fencing: bool = "yes", Restart;
 
     /// The part of the user name that is hashed: %u whole name, %n local part, %d domain; L before the letter
     /// converts to lower case. Must be the same on all proxies, login processes and doveadm.

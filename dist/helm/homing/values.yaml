@@ -2,7 +2,7 @@
 
 # Proxies. An upgrade may change this by one, and the ring needs a command for that.
 replicas: 3
-# A proxy serves only as part of a majority, so a partition cannot put a user on two backends. Needs three replicas.
+# Only a majority may move users, so a partition cannot put a user on two backends. false: the storage tolerates that.
 fencing: true
 
 image:

@@ -51,11 +51,8 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
     let (saved, removed) = (&before.backends, &before.gone);
     let me = settings.own_member.unwrap_or(NOBODY);
     let others = settings.director_servers.iter().filter(|&&it| it != me);
-    // With fencing only a majority changes the list.
-    let added = before
-        .members
-        .iter()
-        .filter(|member| member.is_added && !settings.director_fencing);
+    // Also with fencing: a ring that has run without it may have no voters yet.
+    let added = before.members.iter().filter(|member| member.is_added);
     // Saved voters replace the list. A proxy that the settings leave alone must not begin to serve before that.
     let votes = before.votes.iter().filter(|votes| votes.member == id(me));
     let voters = votes.filter_map(|votes| votes.voters.as_ref());

@@ -134,7 +134,7 @@ pub(crate) fn resolve(
     listener::check_balancers(&document.listeners, &s.haproxy_trusted_networks, problems);
     warn_of_lonely_checks(&s, sockets, problems);
     warn_of_checked_proxies(&s, network, problems);
-    fencing::check(&s, document.place(key::director_fencing), problems);
+    fencing::check(&s, document, problems);
     for (host, error) in network.substituted() {
         let what = format!("'{host}' is not found, so its last addresses apply: {error}");
         problems.warning(None, "", what);

@@ -281,7 +281,7 @@ pub static TAG_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
             "promote_command",
             "an absolute path",
             "Program that promotes DRBD or ZFS at each failover and failback, before the first new session. Its arguments \
-             are the new and the old backend. It needs director_fencing, and is killed after health_fence_timeout.",
+             are the new and the old backend. In a ring it needs director_fencing. It is killed after health_fence_timeout.",
         ),
     ];
     let about = "For the backends of this tag. Default: the global setting.";

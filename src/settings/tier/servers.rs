@@ -70,7 +70,7 @@ pub(crate) fn proxies(
 }
 
 /// Whether the error is in the list of proxies, or in a listener, which may be the one that gives the ring's port.
-pub(super) fn leaves_proxies_unknown(error: &Problem) -> bool {
+fn leaves_proxies_unknown(error: &Problem) -> bool {
     error.key == PROXIES || error.key.starts_with("listener")
 }
 

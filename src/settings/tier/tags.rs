@@ -284,13 +284,10 @@ fn check_switching(tag: &WrittenTag, config: &Config, problems: &mut Problems<'_
     let mut error = |what: String, accepted: &str| {
         problems.error(tag.promote_at, "tag.promote_command", what, accepted);
     };
-    if !config.director_fencing {
+    if !config.director_fencing && config.director_servers.len() > 1 {
         let what =
             "director_fencing is off: a proxy that is cut off would go on using the old side";
-        error(
-            what.to_owned(),
-            "director_fencing = true above the first table",
-        );
+        error(what.to_owned(), "no director_fencing = false");
     }
     if config.backend_tags().filter(|other| other == name).count() > 2 {
         let what = format!("The tag '{name}' has several primaries, and only one can be promoted");

@@ -76,7 +76,7 @@ def install() -> None:
 
 def check_rejected_upgrades() -> None:
     expect_rejection(f"{UPGRADE} --set replicas=5", "replicas cannot go from 3 to 5")
-    expect_rejection(f"{UPGRADE} --set replicas=1,fencing=false", "replicas cannot go from 3 to 1")
+    expect_rejection(f"{UPGRADE} --set replicas=1", "replicas cannot go from 3 to 1")
     expect_rejection(f"{UPGRADE} --set backends.service=kubernetes", "is not headless")
     expect_rejection(f"{UPGRADE} --set backends.portName=imaps", "has no port named imaps")
     expect_rejection(f"{UPGRADE} --set backends.tls.caSecret=mail-homing-ring", "has no ca.crt")

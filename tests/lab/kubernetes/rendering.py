@@ -59,7 +59,6 @@ REJECTED = {
     "replicaCount=3": "replicaCount",
     "backends.tls.verfy=false": "verfy",
     "replicas=three": "replicas",
-    "replicas=2": "fencing needs three proxies",
     "protocols.imap=false": "no protocol",
     "protocols.lmtp=true": "lmtp",
     "lmtp.enabled=true": "lmtp.allow is empty",

@@ -2,71 +2,71 @@
 
 use std::path::Path;
 
-use homing::settings::{Sockets, parse};
+use homing::settings::{Loaded, Sockets, parse};
 
 use super::errors::errors;
 use super::support::Lab;
 
-fn file(directors: &str, more: &str) -> String {
+const PROMOTE: &str = "[[tag]]\nname = 'pair'\nstandby = '10.2.0.32'\npromote_command = '/bin/true'";
+
+/// A ring of this many proxies. `more` begins in line 3.
+fn file(proxies: usize, more: &str) -> String {
+    let list = Vec::from_iter((0..proxies).map(|number| format!("10.1.0.{}", number + 2))).join(" ");
     format!(
-        "director_fencing = true\ndirector_servers = '{directors}'\ndirector_mail_servers = '10.2.0.11'\n{more}\n\
-         [[listener]]\ntype = 'ring'\naddress = '10.1.0.2:9090'\n"
+        "proxies = '{list}'\nbackends = '10.2.0.11 10.2.0.31@pair'\n{more}\n\
+         [[listener]]\ntype = 'ring'\naddress = '10.1.0.2:9090'\n\
+         [[listener]]\ntype = 'login'\npath = '/run/director'\n"
     )
 }
 
-#[test]
-fn one_director_is_too_few() {
-    assert_eq!(
-        errors(&file("10.1.0.2", "")),
-        ["t.toml:1: director_fencing: director_servers has 1 member"]
-    );
+fn load(text: &str) -> Loaded {
+    let loaded = parse(Path::new("t.toml"), text, &Lab, &Sockets::FromSettings);
+    loaded.unwrap_or_else(|problems| panic!("{problems:?}"))
 }
 
 #[test]
-fn a_broken_listener_is_not_blamed_on_the_number_of_proxies() {
-    let found = errors(&file(
-        "10.1.0.2 10.1.0.3 10.1.0.4",
-        "[[listener]]\ntype = 'admn'\npath = '/a'",
-    ));
-    assert!(found.len() == 1 && found[0].contains("admn"), "{found:?}");
-    assert!(errors(&file("", ""))[0].contains("has 0 members"));
-}
-
-#[test]
-fn two_directors_load_with_a_warning() {
-    let text = file("10.1.0.2 10.1.0.3", "");
-    let loaded = parse(Path::new("t.toml"), &text, &Lab, &Sockets::FromSettings).unwrap();
-    let mut warnings = loaded.warnings.iter().map(ToString::to_string);
-    assert!(warnings.any(|warning| warning.contains("if one is down, the other is fenced")));
-}
-
-#[test]
-fn a_witness_loads_and_what_weakens_the_promise_is_warned_of() {
-    for (more, expected) in [
-        ("", None),
-        (
-            "director_user_expire = '2 min'",
-            Some("director_user_expire is below 3 min"),
-        ),
-        (
-            "[[listener]]\ntype = 'login'\npath = '/run/director'",
-            Some("Dovecot's login processes cannot be fenced"),
-        ),
-    ] {
-        let text = file("10.1.0.2 10.1.0.3 10.1.0.4", more);
-        let loaded = parse(Path::new("t.toml"), &text, &Lab, &Sockets::FromSettings).unwrap();
-        let warnings = loaded.warnings.iter().map(ToString::to_string);
-        let warnings: Vec<String> = warnings
-            .filter(|it| it.contains("director_fencing"))
-            .collect();
-        assert_eq!(
-            warnings.len(),
-            usize::from(expected.is_some()),
-            "{warnings:?}"
-        );
-        assert!(
-            expected.is_none_or(|text| warnings[0].contains(text)),
-            "{warnings:?}"
-        );
+fn it_is_on_and_silent_with_any_number_of_proxies() {
+    for proxies in [0, 1, 2, 3, 48] {
+        let loaded = load(&file(proxies, "director_user_expire = '3 min'"));
+        assert!(loaded.settings.director_fencing);
+        assert_eq!(loaded.warnings, []);
     }
+}
+
+#[test]
+fn what_leases_cannot_work_with_is_refused_with_both_remedies() {
+    for (proxies, more, place, remedy) in [
+        (
+            2,
+            "director_user_expire = '179 s'",
+            "t.toml:3: director_user_expire:",
+            "raise it",
+        ),
+        (49, "", "t.toml:1: proxies:", "run fewer"),
+    ] {
+        let found = errors(&file(proxies, more));
+        let [error] = &found[..] else {
+            panic!("{found:?}");
+        };
+        for part in [place, remedy, "director_fencing = false"] {
+            assert!(error.contains(part), "{error}");
+        }
+        load(&file(proxies, &format!("director_fencing = false\n{more}")));
+    }
+}
+
+#[test]
+fn a_lone_proxy_is_refused_nothing() {
+    for proxies in [0, 1] {
+        load(&file(proxies, "director_user_expire = '10 s'"));
+        load(&file(proxies, &format!("director_fencing = false\n{PROMOTE}")));
+    }
+}
+
+#[test]
+fn a_promote_command_in_a_ring_needs_it() {
+    load(&file(2, PROMOTE));
+    let found = errors(&file(2, &format!("director_fencing = false\n{PROMOTE}")));
+    let expected = "t.toml:7: tag.promote_command: director_fencing is off";
+    assert!(found.len() == 1 && found[0].starts_with(expected), "{found:?}");
 }

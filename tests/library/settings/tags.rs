@@ -65,11 +65,6 @@ fn a_wrong_table_is_named_with_line_cause_and_remedy() {
             "standby = \"ADDRESS\"",
         ),
         (
-            "[[tag]]\nname = 'pair'\nstandby = '10.2.0.32'\npromote_command = '/bin/true'",
-            "6: tag.promote_command: director_fencing is off",
-            "director_fencing = true",
-        ),
-        (
             "[[tag]]\nname = 'pair'\nstandy = '10.2.0.32'",
             "5: tag.standy: Unknown setting",
             "did you mean standby?",

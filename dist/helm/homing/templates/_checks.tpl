@@ -3,9 +3,6 @@
 {{- if not (or .Values.backends.service .Values.backends.servers) -}}
 {{- fail "no backends: set backends.service to the name of their headless Service, or list them in backends.servers" -}}
 {{- end -}}
-{{- if and .Values.fencing (lt (int .Values.replicas) 3) -}}
-{{- fail "fencing needs three proxies: set replicas to 3 or more, or fencing to false" -}}
-{{- end -}}
 {{- if not (include "homing.publicPorts" .) -}}
 {{- fail "no protocol for mail clients: enable one in protocols" -}}
 {{- end -}}
