@@ -82,6 +82,7 @@ impl DaemonHandles {
             is_homing: true,
             reads_long_ranges: true,
             saves_changes: self.state_saver.is_attached(),
+            forces_removals: true,
             health_floor: Some(self.user_table.config().load().health_floor),
             is_mail_only: serves_only_mail(&self.user_table.config().load()),
             has_homes: !self.user_table.homes.is_idle(&self.user_table.snapshot()),

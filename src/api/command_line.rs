@@ -100,8 +100,9 @@ fn action_text(action: &Command, within: Option<u32>) -> Option<String> {
         Command::DirectorAdd { ip, port } => {
             format!("proxy add {}{}", host_text(ip), optional(port))
         }
-        Command::DirectorRemove { ip, port } => {
-            format!("proxy remove {}{}", host_text(ip), optional(port))
+        Command::DirectorRemove { ip, port, force } => {
+            let force = optional(force.then_some("--force"));
+            format!("proxy remove {}{}{force}", host_text(ip), optional(port))
         }
         Command::Leave(None) => "leave".to_owned(),
         Command::Leave(Some(0)) => "proxy drain --now".to_owned(),

@@ -32,6 +32,8 @@ pub struct Features {
     pub reads_long_ranges: bool,
     /// The daemon saves each change of backends, and knows [`SaveQuery`](crate::operator::backends::SaveQuery).
     pub saves_changes: bool,
+    /// `DIRECTOR-REMOVE` has the argument `force`.
+    pub forces_removals: bool,
     /// The daemon's `health_floor`.
     pub health_floor: Option<u32>,
     /// The daemon serves mail clients, and has no listener for Dovecot's processes.

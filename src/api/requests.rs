@@ -298,7 +298,10 @@ operations! {
             .query(&[("port", "Its port; without: the same as ours.")]);
         RingRemove: Delete "/api/v1/ring/{address}", |args| ChangeProxy::read(args, false),
             "Removes a proxy from the ring, by its address or as name:HOST.",
-            .query(&[("port", "Its port; without: the first with that address.")]);
+            .query(&[
+                ("port", "Its port; without: the first with that address."),
+                ("force", "true: without a majority. The proxy must be switched off, or reach no backend."),
+            ]);
     }
 }
 

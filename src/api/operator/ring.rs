@@ -48,6 +48,9 @@ pub struct ChangeProxy {
     pub port: Option<u16>,
     /// Adds the proxy.
     pub is_new: bool,
+    /// Removes the proxy without a majority. Only for a daemon with [`crate::features::Features::forces_removals`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_forced: bool,
 }
 
 /// How an operator names a proxy.
@@ -96,9 +99,10 @@ impl Operation for ChangeProxy {
             ),
         };
         let port = self.port;
-        let command = match self.is_new {
-            true => Command::DirectorAdd { ip, port },
-            false => Command::DirectorRemove { ip, port },
+        let command = if self.is_new {
+            Command::DirectorAdd { ip, port }
+        } else {
+            Command::DirectorRemove { ip, port, force: self.is_forced }
         };
         Ok(ChangedProxy {
             address,
@@ -133,6 +137,7 @@ impl ChangeProxy {
             proxy,
             port,
             is_new,
+            is_forced: !is_new && args.flag("force")?,
         })
     }
 }

@@ -231,15 +231,17 @@ fn a_drain_has_the_rate_that_its_time_needs() {
 
 #[test]
 fn a_command_about_a_proxy_tells_its_port() {
-    for (is_new, port, command) in [
-        (true, Some(9090), "DIRECTOR-ADD\t10.0.0.1\t9090\n"),
-        (false, None, "DIRECTOR-REMOVE\t10.0.0.1\n"),
+    for (is_new, is_forced, port, command) in [
+        (true, false, Some(9090), "DIRECTOR-ADD\t10.0.0.1\t9090\n"),
+        (false, false, None, "DIRECTOR-REMOVE\t10.0.0.1\n"),
+        (false, true, None, "DIRECTOR-REMOVE\t10.0.0.1\t\tforce\n"),
     ] {
         let mut proxy = Scripted::new(|_: &[String]| Some("OK"));
         let change = ChangeProxy {
             proxy: ProxyAddress::Ip(BACKEND.wire_form()),
             port,
             is_new,
+            is_forced,
         };
         let changed = block_on(change.run(&mut proxy));
         let changed = changed.expect("a reply");

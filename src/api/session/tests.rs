@@ -166,6 +166,10 @@ fn every_order_is_the_one_that_was_meant() {
             order(TierCommand::RemoveProxyAt(ip(a).wire_form())),
         ),
         (
+            "DIRECTOR-REMOVE\t10.0.0.1\t\tforce",
+            order(TierCommand::ForceRemoveProxy { ip: ip(a).wire_form(), port: None }),
+        ),
+        (
             "USER-KICK\tal",
             order(TierCommand::KickUser(b"al".to_vec())),
         ),

@@ -199,6 +199,15 @@ impl<'a> ArgumentReader<'a> {
         Ok(self.optional_number("port")?.map(NonZeroU16::get))
     }
 
+    /// As [`Self::port`], but the port may be empty before the flag `word`.
+    pub(super) fn port_before_flag(&mut self, word: &str) -> Read<Option<u16>> {
+        if self.rest.and_then(|rest| rest.strip_prefix(b"\t")) == Some(word.as_bytes()) {
+            self.next();
+            return Ok(None);
+        }
+        self.port()
+    }
+
     pub(super) fn address(&mut self) -> Read<IpAddr> {
         self.parsed("address", address)
     }

@@ -85,7 +85,10 @@ commands! {
         /// The proxy's address.
         ip: IpAddr = address(),
         /// The proxy's port; `None`: the first with that address.
-        port: Option<u16> = port(),
+        port: Option<u16> = port_before_flag("force"),
+        /// Homing only: without a majority. The operator asserts that the proxy is switched off, or reaches no backend.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        force: bool = flag("force"),
     }
     /// Adds a backend, or changes its weight.
     "HOST-SET" HostSet(weight: Weight = weight(false))
@@ -362,7 +365,7 @@ mod tests {
             Just(Command::HostListRemoved),
             any::<bool>().prop_map(|tls| Command::DirectorList { tls }),
             (any::<IpAddr>(), port()).prop_map(|(ip, port)| Command::DirectorAdd { ip, port }),
-            (any::<IpAddr>(), port()).prop_map(|(ip, port)| Command::DirectorRemove { ip, port }),
+            (any::<(IpAddr, bool)>(), port()).prop_map(|((ip, force), port)| Command::DirectorRemove { ip, port, force }),
             weight(false).prop_map(Command::HostSet),
             weight(true).prop_map(Command::HostUpdate),
             any::<BackendId>().prop_map(Command::HostUp),

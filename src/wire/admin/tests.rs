@@ -103,6 +103,7 @@ fn every_command() {
             Command::DirectorRemove {
                 ip: ip("::2").wire_form(),
                 port: Some(65535),
+                force: false,
             },
         ),
         (
@@ -215,6 +216,8 @@ fn what_closes_the_connection() {
         "DIRECTOR-ADD\t10.0.0.1\t0",
         "DIRECTOR-ADD\t10.0.0.1\t65536",
         "DIRECTOR-REMOVE\t",
+        "DIRECTOR-REMOVE\t10.0.0.1\t",
+        "DIRECTOR-REMOVE\t10.0.0.1\tforce",
         "HOST-SET",
         "HOST-SET\t@t1",
         "HOST-SET\t10.0.0.1\t",

@@ -27,7 +27,7 @@ pub(crate) enum ProxyCommand {
     CanStop(CanStopArgs),
     /// Add a proxy to the ring.
     Add(ProxyArgs),
-    /// Remove a proxy from the ring. Without fencing it must be drained or stopped.
+    /// Remove a proxy from the ring. Drain or stop it first.
     Remove(ProxyRemoveArgs),
     /// Show the certificates of all proxies; or, with DIR, create or renew those of the ring.
     Certificates(ProxyCertificatesArgs),
@@ -51,7 +51,7 @@ pub(crate) struct ProxyDrainArgs {
 pub(crate) struct ProxyRemoveArgs {
     #[command(flatten)]
     proxy: ProxyArgs,
-    /// Remove it although it would go on serving clients alone.
+    /// Remove it without a majority or a check. You assert that it is switched off, or reaches no backend.
     #[arg(long)]
     force: bool,
 }
@@ -95,7 +95,7 @@ impl ProxyCommand {
                 maintenance::can_stop(&args.common, args.proxy.as_deref())
             }
             ProxyCommand::Add(args) => members::change(&args, true),
-            ProxyCommand::Remove(args) if args.force => members::change(&args.proxy, false),
+            ProxyCommand::Remove(args) if args.force => members::remove_by_force(&args.proxy),
             ProxyCommand::Remove(args) => members::remove_if_idle(&args.proxy),
             ProxyCommand::Certificates(args) => match args.dir {
                 Some(dir) => certificates::run(&dir, &args.addresses, args.days),

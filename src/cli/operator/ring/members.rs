@@ -4,6 +4,7 @@ use std::fmt::Display;
 
 use super::removal;
 use crate::operator::backends::changes::UNSYNCED;
+use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table, cell, time};
 use crate::operator::failure::{Failure, Outcome};
@@ -19,6 +20,9 @@ use homing_wire::named_member::NamedMember;
 
 /// Behind the status of a proxy after `homing leave`. "left" alone is the type of a neighbour.
 const HAS_LEFT: &str = "has left the tier";
+/// What the operator asserts with `proxy remove --force`.
+const FORCED: &str = "removed by force. It must be switched off or reach no backend, or users can be on two backends. \
+                      `homing proxy add` undoes the removal";
 
 /// Runs a `ring` command.
 pub(crate) fn run(command: &RingCommand) -> Done {
@@ -108,6 +112,7 @@ fn request(args: &ProxyArgs, add: bool) -> Result<ChangeProxy, Failure> {
         proxy,
         port,
         is_new: add,
+        is_forced: false,
     })
 }
 
@@ -118,10 +123,22 @@ pub(crate) fn remove_if_idle(args: &ProxyArgs) -> Done {
     change(args, false)
 }
 
+/// Removes a proxy unchecked, and without a majority. Dovecot's director and Homing 1.4 get an ordinary removal.
+pub(crate) fn remove_by_force(args: &ProxyArgs) -> Done {
+    let mut request = request(args, false)?;
+    let mut client = connect(&args.common)?;
+    request.is_forced = client.features()?.forces_removals;
+    send(&mut client, args, &request)
+}
+
 /// Adds a proxy, or removes it.
 pub(crate) fn change(args: &ProxyArgs, add: bool) -> Done {
     let request = request(args, add)?;
-    let changed = connect(&args.common)?.run(&request)?;
+    send(&mut connect(&args.common)?, args, &request)
+}
+
+fn send(client: &mut Client, args: &ProxyArgs, request: &ChangeProxy) -> Done {
+    let changed = client.run(request)?;
     if args.common.json {
         output::json(&changed)?;
     }
@@ -131,8 +148,10 @@ pub(crate) fn change(args: &ProxyArgs, add: bool) -> Done {
     };
     match changed.ended.reply {
         Response::OK => {
-            if args.common.reports_changes() {
-                eprintln!("{name}: {}", if add { "added" } else { "removed" });
+            if request.is_forced {
+                eprintln!("{name}: {FORCED}");
+            } else if args.common.reports_changes() {
+                eprintln!("{name}: {}", if request.is_new { "added" } else { "removed" });
             }
             Ok(Outcome::default())
         }

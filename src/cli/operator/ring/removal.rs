@@ -1,4 +1,4 @@
-//! The check of `proxy remove`: without fencing a removed proxy goes on serving alone, and misses every later move.
+//! The check of `proxy remove`: sessions that no lease ends would go on at a removed proxy, and miss every later move.
 
 use crate::operator::connection::client::Client;
 use crate::operator::display::output::safe;
@@ -15,8 +15,8 @@ use homing_wire::name_text::host_text;
 const STOP: &str = "Stop it first";
 const DRAIN: &str = "Run `homing proxy drain --wait` there, or stop it";
 
-/// Fails while the proxy is heard, has no fencing, and has or accepts clients. Dovecot's director cannot ask
-/// the tier, and removes it unchecked.
+/// Fails while the proxy is heard, and has or accepts clients that no lease stops. Dovecot's director cannot ask the
+/// tier, and removes it unchecked.
 pub(super) fn check(client: &mut Client, removal: &ChangeProxy) -> Result<(), Failure> {
     if !client.features()?.is_homing {
         return Ok(());
@@ -42,11 +42,11 @@ fn judge(summary: &ProxySummary, settings: &TierSettings) -> Result<(), Failure>
         setting.name == key::director_fencing.preferred_name
             && value_at(setting, proxy) == Some("yes")
     });
-    if has_fencing {
-        Ok(())
-    } else if state.serves_dovecot {
-        // No drain ends their lookups.
+    if state.serves_dovecot {
+        // No drain ends their lookups, and no lease their sessions.
         Err(refusal(proxy, "may serve Dovecot's processes", STOP))
+    } else if has_fencing {
+        Ok(())
     } else if state.connections > 0 {
         let state = format!("has {}", counted(state.connections, "client"));
         Err(refusal(proxy, &state, DRAIN))
@@ -78,7 +78,7 @@ fn is_meant(removal: &ChangeProxy, shown: &str) -> bool {
 
 fn refusal(proxy: &str, state: &str, remedy: &str) -> Failure {
     Failure::temporary(format!(
-        "{} is not removed: it {state}. Without fencing it would serve alone, and users could be on two backends. \
+        "{} is not removed: it {state}. Its sessions would go on, and users could be on two backends. \
          {remedy}. --force removes it anyway",
         safe(proxy)
     ))
