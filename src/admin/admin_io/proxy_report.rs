@@ -70,6 +70,7 @@ fn state(daemon: &DaemonHandles) -> ProxyState {
         serves_mail: serves_mail(&config),
         serves_dovecot: config.serves_dovecot(),
         reaches_no_backend: facts.reaches_no_backend,
+        says_goodbye: facts.ring.fencing.is_some(),
         rebalance_backends_left: rebalance_backends_left(daemon),
         connections: connections as u64,
         connection_limit: daemon.mail.host_limits.connection_limit() as u64,

@@ -28,6 +28,9 @@ pub struct ProxyState {
     /// The proxy reaches no backend while most others do, so it has no room for clients. Absent if it reaches one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reaches_no_backend: bool,
+    /// Of two such proxies one is a majority when the other has stopped. Absent without fencing, and before 2.0.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub says_goodbye: bool,
     /// The backends in service that a rebalance at this proxy has not finished yet. Absent if there are none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rebalance_backends_left: Option<u64>,

@@ -6,7 +6,7 @@ use crate::ring_report::NoAnswer;
 use homing_core::words::counted;
 
 /// What speaks against stopping `proxy`. A drained proxy and a witness still vote. So does Dovecot's director, but
-/// its room for clients is unknown.
+/// its room for clients is unknown. One of two leaves its vote to the other with its goodbye.
 pub(super) fn stop_obstacles(tier: &TierReport, proxy: &ProxySummary) -> Vec<String> {
     let mut obstacles = Vec::new();
     let others = || {
@@ -17,12 +17,15 @@ pub(super) fn stop_obstacles(tier: &TierReport, proxy: &ProxySummary) -> Vec<Str
     let directors = tier
         .unanswered
         .iter()
-        .filter(|silent| silent.reason == NoAnswer::Unsupported);
+        .filter(|silent| silent.reason == NoAnswer::Unsupported).count();
     let (left, all) = (
-        others().count() + directors.count(),
+        others().count() + directors,
         tier.proxies.len() + tier.unanswered.len(),
     );
-    if 2 * left <= all {
+    let is_pair = (left, all) == (1, 2)
+        && directors == 0
+        && tier.proxies.iter().all(|each| each.state.says_goodbye);
+    if 2 * left <= all && !is_pair {
         obstacles.push(format!(
             "{left} of {all} proxies would be left, which is no majority"
         ));

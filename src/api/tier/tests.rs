@@ -86,6 +86,19 @@ fn a_proxy_may_stop_if_the_rest_has_a_majority_and_room() {
     );
 }
 
+#[test]
+fn one_of_two_may_stop_if_the_other_takes_its_goodbye() {
+    let mut fenced = proxy(ProxyState::SERVING, 10);
+    fenced.state.says_goodbye = true;
+    assert_eq!(obstacles(vec![fenced.clone(); 2], &[]), "");
+    let other = proxy(ProxyState::SERVING, 10);
+    assert_eq!(
+        obstacles(vec![fenced.clone(), other], &[]),
+        "1 of 2 proxies would be left, which is no majority"
+    );
+    assert!(obstacles(vec![fenced], &[NoAnswer::Timeout]).starts_with("0 of 2 proxies"));
+}
+
 fn logins_at(backend: u32, logins: u64) -> BackendTraffic {
     let counts = TrafficCounts {
         logins,
