@@ -476,5 +476,7 @@ fn view(world: &World, n: usize) -> View {
         neighbours: ring.neighbours,
         handshaked: ring.handshaked,
         joined: ring.joined,
+        half_of: ring.fencing.as_ref().and_then(|fencing| fencing.half_of),
+        stopped: ring.fencing.as_ref().and_then(|fencing| fencing.stopped),
     }
 }

@@ -521,12 +521,15 @@ impl Worker {
             Some((backend.id, it))
         });
         let is_fresh = self.now.since(self.ring_view_at) < RING_VIEW_LIMIT;
+        let fencing = ring_view.fencing.as_ref();
         Some(View {
             me: ring_view.me,
             proxies: ring_view.proxies.clone(),
             neighbours: ring_view.neighbours.clone(),
             handshaked: ring_view.handshaked && is_fresh,
             joined: ring_view.joined && is_fresh,
+            half_of: fencing.and_then(|fencing| fencing.half_of),
+            stopped: fencing.and_then(|fencing| fencing.stopped),
             backends: backends.collect(),
         })
     }

@@ -17,6 +17,8 @@ pub enum Obstacle {
     Unchecked,
     /// The ring was not complete yet.
     NotJoined,
+    /// This other of two proxies is lost, and may still serve.
+    Half(MemberId),
     /// A proxy of the ring is no Homing, or has no vote.
     Mixed(MemberId),
     /// This many proxies' votes count here, and this many are needed.
@@ -79,6 +81,7 @@ impl fmt::Display for Obstacle {
             Obstacle::OnlyReports => f.write_str("health_act is off"),
             Obstacle::Unchecked => f.write_str("there are no checks"),
             Obstacle::NotJoined => f.write_str("the ring is not complete yet"),
+            Obstacle::Half(id) => write!(f, "proxy {id} is lost, and one of two moves nobody"),
             Obstacle::Mixed(id) => write!(f, "proxy {id} has no vote"),
             Obstacle::NoQuorum(have, need) => {
                 write!(

@@ -184,8 +184,20 @@ pub struct View {
     pub handshaked: bool,
     /// Both neighbours are there, or there are no other proxies.
     pub joined: bool,
+    /// The other of two proxies is lost and may still serve, so this one must change nothing.
+    pub half_of: Option<MemberId>,
+    /// The other of two proxies has stopped with a goodbye, so no quorum counts it.
+    pub stopped: Option<MemberId>,
     /// The backends.
     pub backends: BTreeMap<BackendId, Backend>,
+}
+
+impl View {
+    /// How many proxies may vote, reachable or not.
+    fn electorate(&self) -> u32 {
+        let running = self.proxies.iter().filter(|&&proxy| Some(proxy) != self.stopped);
+        u32::try_from(running.count().max(1)).unwrap_or(u32::MAX)
+    }
 }
 
 /// An action that the driver must carry out.

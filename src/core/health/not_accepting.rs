@@ -55,8 +55,7 @@ impl Health {
     /// cut. A probe would then end a silent session, which outlasts the cut if nothing is sent.
     fn may_get_quorum(&self, backend: BackendId, view: &View, now: Mono) -> bool {
         let good = self.votes.tally(backend, now).good;
-        let all = u32::try_from(view.proxies.len().max(1)).unwrap_or(u32::MAX);
-        all.saturating_sub(good) >= self.quorum(view)
+        view.electorate().saturating_sub(good) >= self.quorum(view)
     }
 
     /// A backend has completed a command of a session in `protocol` at this time.

@@ -23,7 +23,7 @@ pub(super) enum Role {
 impl Health {
     /// How many proxies must agree.
     pub(super) fn quorum(&self, view: &View) -> u32 {
-        let all = u32::try_from(view.proxies.len().max(1)).unwrap_or(u32::MAX);
+        let all = view.electorate();
         match self.policy.quorum {
             0 => all / 2 + 1,
             quorum => quorum.min(all),
@@ -121,6 +121,9 @@ impl Health {
     fn why_not_elected(&self, view: &View, voters: &[Voter], now: Mono) -> Option<Obstacle> {
         if !view.handshaked || self.recalled.is_waiting() {
             return Some(Obstacle::NotJoined);
+        }
+        if let Some(other) = view.half_of {
+            return Some(Obstacle::Half(other));
         }
         if let Some(id) = self.foreign_member(view, now) {
             return Some(Obstacle::Mixed(id));

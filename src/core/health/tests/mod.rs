@@ -28,6 +28,7 @@ mod settings;
 mod sick_proxy;
 mod standby;
 mod together;
+mod two_proxies;
 mod under_way;
 mod unusable;
 
@@ -115,6 +116,9 @@ struct World {
     now: Mono,
     /// A Dovecot director in every ring.
     dovecot: bool,
+    /// As in the [`View`] of every proxy.
+    half_of: Option<MemberId>,
+    stopped: Option<MemberId>,
     random: u64,
     /// Backends from which users were moved while one that could take them had failed.
     misled: Vec<BackendId>,
@@ -169,6 +173,8 @@ impl World {
             nodes: (0..proxies).map(node).collect(),
             now: Mono(0),
             dovecot: false,
+            half_of: None,
+            stopped: None,
             random: 1,
             misled: Vec::new(),
             cut_links: BTreeSet::new(),
@@ -204,6 +210,8 @@ impl World {
             neighbours,
             handshaked: true,
             joined,
+            half_of: self.half_of,
+            stopped: self.stopped,
             backends: self.nodes[at].list.clone(),
         }
     }
