@@ -47,6 +47,7 @@
 //! | [`delayed_logins`] | the addresses at which many right passwords have waited |
 //! | [`findings`] | all that the status can say |
 //! | [`availability`] | which findings a proxy's own state has |
+//! | [`first_lease`] | whether the new process of an upgrade can get a lease |
 //! | [`split`] | which proxies this one does not reach, and when that is logged |
 //! | [`stats`] | what serving cores count |
 //! | [`kick_cause`] | why the ring ends a session |
@@ -69,6 +70,7 @@ pub mod delayed_logins;
 pub mod expiry;
 pub mod failures;
 pub mod findings;
+pub mod first_lease;
 mod future;
 pub mod half;
 pub mod hash_ring;

@@ -21,7 +21,7 @@ use crate::upgrade::take::ReceivedState;
 use crate::upgrade::upgrade_state::RestoredParts;
 use homing_admin::http_io;
 use homing_certificates::certificate_files::are_few;
-use homing_cluster::ring_io::Driver;
+use homing_cluster::ring_io::{Driver, Machine as _};
 use homing_cluster::ring_tls::Certificates;
 use homing_cluster::user_map::UserMapLoader;
 use homing_dovecot::lookup_service::{LookupService, check_auth_paths};
@@ -144,6 +144,9 @@ pub(super) fn direct(
         let commands = take(&mut restored.commands);
         driver.restore(lease_end, &restored.records, commands, has_left);
         driver.restore_rules(&restored.ring.rules);
+    }
+    if let Some(before) = &mut origin.before {
+        before.require_lease(driver.ring()).map_err(Refused::environment)?;
     }
     let apply = Rc::new(apply(
         origin.config_file.clone(),

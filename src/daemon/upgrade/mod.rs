@@ -5,6 +5,7 @@
 //! | [`process_channel`](homing_os::process_channel) | the socket between the two |
 //! | [`give`] | the old process: starts the new one, and shows it everything |
 //! | [`take`] | the new process: takes it in, and waits for the word |
+//! | `first_lease` | the new process: whether enough proxies run for its lease |
 //! | `upgrade_state` | the list of the parts that save and restore themselves |
 //! | [`listeners`] | the new process: listeners that come, go or change |
 //! | [`restart`] | no process at the other end yet: systemd keeps connections until the next start |
@@ -17,6 +18,7 @@
 //! [`Relay::show`](homing_dovecot::Relay::show) writes their connections, and
 //! [`Relay::restore_relay`](homing_dovecot::Relay::restore_relay) goes on with them in the new process.
 
+mod first_lease;
 pub mod give;
 pub mod listeners;
 pub mod restart;

@@ -7,7 +7,11 @@ use std::time::Duration;
 
 use nix::unistd::dup2_stdin;
 
+use super::first_lease;
+use super::give::is_fallback;
 use super::upgrade_state::RestoredParts;
+use homing_core::first_lease::NoLease;
+use homing_core::ring::Ring;
 use homing_core::state::{Decoder, Saved};
 use homing_dovecot::upgrade::TransferredRelay;
 use homing_os::clock;
@@ -194,6 +198,18 @@ impl ReceivedState {
     pub fn lease(&self) -> u64 {
         let lease = self.old.permit.filter(|permit| permit.is_lease);
         lease.map_or_else(|| clock::boot() + clock::nanos(FIRST_LEASE), |it| it.until)
+    }
+
+    /// Refuses the upgrade if `ring` would get no lease. A process that stands in for a dead one has no choice.
+    ///
+    /// # Errors
+    /// Too few proxies run. The old process was told.
+    pub fn require_lease(&mut self, ring: &Ring) -> Result<(), NoLease> {
+        let Some(permit) = self.old.permit.filter(|_| !is_fallback()) else {
+            return Ok(());
+        };
+        first_lease::check(ring, permit, &self.restored.ring.rules)
+            .inspect_err(|why| self.old.refuse(&why.to_string()))
     }
 
     /// See [`OldProcess::refuse`].
