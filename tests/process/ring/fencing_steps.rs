@@ -158,15 +158,20 @@ fn one_proxy_of_three_is_replaced_with_a_restart_after_every_step() {
     }
 }
 
-/// Sets `director_fencing` as the section says, on one proxy after the other. Returns the ring after the last one.
-fn switch(heading: &str, is_on_before: bool) -> ChangingRing {
-    let instructions = instructions(FENCING_GUIDE, heading);
-    let mut settings = instructions.iter();
-    let value = settings.find_map(|text| text.strip_prefix("director_fencing = "));
+/// Sets the line that switches fencing off, or removes it, on one proxy after the other. Returns the ring after the last.
+fn switch(is_on_before: bool) -> ChangingRing {
+    let instructions = instructions(FENCING_GUIDE, "Switching it off");
+    let (key, value) = instructions[0].split_once(" = ").expect("the setting");
     let mut ring = ChangingRing::start(is_on_before);
     ring.log_in_everywhere();
     for number in ring.numbers() {
-        ring.change(number, "director_fencing", value.expect("the setting"));
+        let site = &mut ring.proxies.get_mut(&number).unwrap().site;
+        if is_on_before {
+            site.change(key, value);
+        } else {
+            site.remove(key);
+        }
+        site.write();
         ring.restart(number);
         if number == 0 {
             let fenced = usize::from(is_on_before);
@@ -179,7 +184,7 @@ fn switch(heading: &str, is_on_before: bool) -> ChangingRing {
 
 #[test]
 fn fencing_is_switched_on_without_an_outage() {
-    let mut ring = switch("Switching it on", false);
+    let mut ring = switch(false);
     let instructions = instructions(FENCING_GUIDE, "Switching it on");
     let log_line = instructions.last().unwrap();
     for number in ring.numbers() {
@@ -190,7 +195,7 @@ fn fencing_is_switched_on_without_an_outage() {
 
 #[test]
 fn fencing_is_switched_off_without_an_outage() {
-    let mut ring = switch("Switching it off", true);
+    let mut ring = switch(true);
     // Without fencing the last proxy serves alone.
     ring.proxies.retain(|number, _| *number == 0);
     ring.log_in_everywhere();

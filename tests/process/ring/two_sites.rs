@@ -66,7 +66,6 @@ fn a_site_and_the_witness_serve_all_users_until_the_other_site_returns() {
         .backends(4, start_backend)
         .set("imap_backend_port", &IMAP_BACKEND_PORT.to_string())
         .set("cores", "1")
-        .set("director_fencing", &guide["director_fencing"].to_string())
         .set("health_fence_command", "\"/bin/false\"")
         .set("health_slow_start", "\"0 s\"")
         .set("director_user_kick_delay", "\"0 s\"")
