@@ -297,3 +297,30 @@ fn a_proxy_stops_serving_only_while_an_authenticated_majority_refuses_it() {
         unnamed.log()
     );
 }
+
+#[test]
+fn a_ring_without_voters_gets_fencing_with_its_added_proxy_once_that_runs() {
+    let (tier, _backend) = tier();
+    let start = |number, listed: &[u8]| {
+        let site = proxy(&tier, number)
+            .set("director_fencing", "false")
+            .set("director_servers", &servers(listed));
+        tier.start_with(number, 10 + number, site)
+    };
+    let [mut first, second] = [1, 2].map(|number| start(number, &[1, 2]));
+    wait_for_ring(&[&first, &second]);
+    first.json(&format!("proxy add name:{}", name(3)));
+    first.wait_log(&format!("proxy {} is at", name(3)));
+    let session = log_in(&first, "ann").unwrap();
+    first.line.site.remove("director_fencing");
+    first.line.site.write();
+    let refusal = first.line.upgrade_in_vain();
+    assert!(refusal.contains(&format!("missing: {}", name(3))), "{refusal}");
+
+    let third = start(3, &[1, 2, 3]);
+    wait_for_ring(&[&first, &second, &third]);
+    first.line.upgrade();
+    first.wait_log("a majority of the proxies has granted a lease");
+    assert!(works(&session));
+    assert!(has_metric(&first, "homing_ring_directors 3"));
+}

@@ -1,6 +1,8 @@
-//! A fenced tier goes from the release to today's program and back, one proxy at a time (docs/operate/upgrades.md).
+//! A tier goes from the release to today's program and back, one proxy at a time (docs/operate/upgrades.md).
 
 use std::fs;
+use std::thread::sleep;
+use std::time::Duration;
 
 use homing_kit::imap_backend::Backend;
 use homing_kit::standalone::client::Client;
@@ -125,4 +127,67 @@ fn a_proxy_without_state_path_upgrades_to_the_default_and_goes_back() {
     upgrade_to(&released(), line);
     assert!(output_of(&line.site, "dump").contains("vhosts = 37"));
     assert_alive(&mut sessions);
+}
+
+/// Longer than the lease with which an upgrade from an unfenced process begins.
+const FIRST_LEASE: Duration = Duration::from_secs(12);
+
+/// A ring of the release with its default, which is no fencing, and two sessions at each proxy.
+fn start_unfenced(proxies: usize) -> (Tier<Backend, Line>, Vec<Client>) {
+    let tier = Tier::builder()
+        .proxies(proxies)
+        .imap_backends(2)
+        .listener("health", HEALTH_PORT, "")
+        .set_path("state_path", "state")
+        .start_with(|site, _| {
+            put(&released(), &site.path("homing"));
+            let command = run_installed(&site);
+            Line::begin(site, command)
+        });
+    let sessions = (0..proxies).flat_map(|proxy| log_in_twice(&tier, proxy));
+    let sessions = sessions.collect();
+    (tier, sessions)
+}
+
+#[test]
+fn unfenced_rings_get_fencing_and_go_back_with_all_sessions() {
+    for proxies in [2, 3] {
+        let (mut tier, mut sessions) = start_unfenced(proxies);
+        for program in [HOMING, &released()] {
+            for proxy in 0..proxies {
+                upgrade_to(program, &mut tier.proxies[proxy]);
+                tier.wait_for_ring();
+                sleep(FIRST_LEASE);
+                sessions.extend(log_in_twice(&tier, proxy));
+                assert_alive(&mut sessions);
+            }
+        }
+        for line in &tier.proxies {
+            assert!(line.log().contains("has granted a lease"), "{}", line.log());
+        }
+    }
+}
+
+#[test]
+fn the_last_of_two_unfenced_proxies_goes_on_as_a_half() {
+    let (mut tier, mut sessions) = start_unfenced(2);
+    tier.proxies.truncate(1);
+    sessions.truncate(2);
+    // The second upgrade begins at a half.
+    for program in [HOMING, HOMING, &released()] {
+        upgrade_to(program, &mut tier.proxies[0]);
+        sleep(2 * FIRST_LEASE);
+        assert_alive(&mut sessions);
+        tier.log_in(0, "newcomer");
+    }
+}
+
+#[test]
+fn the_last_of_three_unfenced_proxies_keeps_its_program() {
+    let (mut tier, mut sessions) = start_unfenced(3);
+    tier.proxies.truncate(1);
+    put(HOMING, &tier.proxies[0].site.path("homing"));
+    let refusal = tier.proxies[0].upgrade_in_vain();
+    assert!(refusal.contains(&tier.proxy(2)), "{refusal}");
+    assert_alive(&mut sessions[..2]);
 }

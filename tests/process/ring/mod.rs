@@ -11,4 +11,5 @@ pub mod removal;
 pub mod rules;
 pub mod sick_proxy;
 pub mod standstill;
+pub mod two_proxies;
 pub mod two_sites;

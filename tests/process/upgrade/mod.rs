@@ -1,5 +1,6 @@
 //! A new process takes over from a running one.
 
+pub mod first_lease;
 pub mod in_ring;
 pub mod lookups;
 pub mod script;

@@ -8,6 +8,7 @@
 //! | `client`, `crowd` | one session that a test drives; many that work and reconnect by themselves |
 //! | `random_faults` | tests: seeded faults, with commands during each |
 //! | `pauses`, `partitions`, `moves`, `starts`, `dead_connections`, `fencing`, `status` | tests: one fault each |
+//! | `two_proxies` | tests: one of two loses its power, or the link to the other |
 //! | `control` | test: the judge finds a user on two backends if a guard is switched off |
 //! | `sick_proxy` | tests: a crash loop and a rollback of one proxy, for `make chaos` |
 //! | `deliveries` | test: real Postfixes and Dovecots under moves, drains, upgrades and kills |
@@ -30,3 +31,4 @@ mod seven_minutes;
 mod sick_proxy;
 mod starts;
 mod status;
+mod two_proxies;

@@ -1,0 +1,126 @@
+//! Two proxies with default settings: one is lost, is stopped, or is removed by force.
+
+use homing_kit::http_client::{At, Request};
+use homing_kit::standalone::client::Client;
+use homing_kit::standalone::wait_until;
+use homing_kit::tier::{IMAP_BACKEND_PORT, Tier};
+use nix::sys::signal::Signal;
+
+const WAY_OUT: &str = "homing proxy remove --force";
+
+/// Returns when each proxy has a session of Ann.
+fn start() -> (Tier, [Client; 2]) {
+    let tier = Tier::builder()
+        .proxies(2)
+        .imap_backends(2)
+        .set("log_level", "\"info\"")
+        .set("director_user_kick_delay", "\"0 s\"")
+        .set_path("state_path", "state")
+        .tcp_check(IMAP_BACKEND_PORT, "")
+        .start();
+    let sessions = [0, 1].map(|proxy| log_in_soon(&tier, proxy, "ann"));
+    (tier, sessions)
+}
+
+fn log_in_soon(tier: &Tier, proxy: usize, user: &str) -> Client {
+    wait_until("a login", || {
+        tier.try_login(proxy, user).1.starts_with("a OK")
+    });
+    tier.log_in(proxy, user)
+}
+
+fn http(tier: &Tier, proxy: usize) -> At {
+    At::Unix(tier.proxies[proxy].site.path("http"))
+}
+
+fn is_ready(tier: &Tier, proxy: usize) -> bool {
+    Request::new("GET", "/readyz").send(&http(tier, proxy)).status == 200
+}
+
+/// Waits until `homing status` has all these texts, and returns it.
+#[track_caller]
+fn wait_status(tier: &Tier, proxy: usize, texts: &[&str]) -> String {
+    let mut status = String::new();
+    wait_until(&texts.join(", "), || {
+        status = Vec::from_iter(tier.run(proxy, &["status"]).1.split_whitespace()).join(" ");
+        texts.iter().all(|text| status.contains(text))
+    });
+    status
+}
+
+/// Moves Ann at proxy 0, and sees her log in at the other backend.
+fn move_ann(tier: &Tier) {
+    let new = 1 - tier.backend_of(0, "ann").unwrap();
+    wait_until("the move is accepted", || {
+        tier.run(0, &["user", "move", "ann", &tier.backend(new), "--now"]).0 == 0
+    });
+    let (_, response) = tier.try_login(0, "ann");
+    assert!(response.contains(&format!("Logged in at {new}")), "{response}");
+}
+
+#[test]
+fn a_half_serves_and_moves_nobody_until_the_other_is_removed_by_force() {
+    let (mut tier, [mut session, _]) = start();
+    tier.proxies[1].kill();
+    let lost = tier.proxy_ip(1).to_string();
+    wait_status(&tier, 0, &["at risk", &lost, WAY_OUT]);
+    assert!(is_ready(&tier, 0));
+    tier.log_in(0, "newcomer");
+    let other = tier.backend(1 - tier.backend_of(0, "ann").unwrap());
+    tier.expect(&["user", "move", "ann", &other, "--now"], 75, WAY_OUT);
+    tier.expect(&["backend", "disable", &other], 75, WAY_OUT);
+    assert!(session.is_answered());
+
+    tier.expect(&["proxy", "remove", &lost, "--force"], 0, "reach no backend");
+    move_ann(&tier);
+    assert!(!session.is_answered());
+
+    // The file still lists both.
+    tier.proxies[0].stop_and_start();
+    log_in_soon(&tier, 0, "ann");
+}
+
+#[test]
+fn after_a_goodbye_the_other_is_a_majority_and_the_stopped_one_is_none() {
+    let (mut tier, [mut session, other_session]) = start();
+    drop(other_session);
+    tier.answer(1, &["proxy", "drain", "--now", "--wait"]);
+    tier.proxies[1].signal(Signal::SIGTERM);
+    wait_until("it has stopped", || !tier.proxies[1].is_running());
+    let status = wait_status(&tier, 0, &["has stopped"]);
+    assert!(!status.contains(WAY_OUT), "{status}");
+    assert!(is_ready(&tier, 0) && session.is_answered());
+
+    let failed = tier.backend_of(0, "ann").unwrap();
+    tier.backends[failed].close_port();
+    wait_until("the failover", || {
+        let (_, response) = tier.try_login(0, "ann");
+        response.contains(&format!("Logged in at {}", 1 - failed))
+    });
+
+    tier.proxies[0].kill();
+    tier.proxies[1].start_again();
+    let missing = tier.proxy(0);
+    wait_status(&tier, 1, &[&missing, WAY_OUT]);
+    assert!(tier.proxies[1].wait_log(WAY_OUT).contains(&missing));
+    assert!(!is_ready(&tier, 1));
+    let path = format!("/api/v1/ring/{}?force=true", tier.proxy_ip(0));
+    Request::new("DELETE", &path).send(&http(&tier, 1)).expect(200);
+    log_in_soon(&tier, 1, "bob");
+}
+
+#[test]
+fn a_proxy_that_was_removed_by_force_is_told_and_stays_out_until_it_is_added() {
+    let (tier, [mut staying, mut removed]) = start();
+    let address = tier.proxy_ip(1).to_string();
+    tier.proxies[1].signal(Signal::SIGSTOP);
+    tier.answer(0, &["proxy", "remove", &address, "--force"]);
+    tier.proxies[1].signal(Signal::SIGCONT);
+    wait_status(&tier, 1, &["has removed this proxy", "homing proxy add"]);
+    assert!(!removed.is_answered() && !is_ready(&tier, 1));
+    assert!(staying.is_answered());
+
+    tier.answer(0, &["proxy", "add", &address]);
+    log_in_soon(&tier, 1, "ann");
+    assert!(staying.is_answered());
+}
