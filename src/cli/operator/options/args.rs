@@ -274,7 +274,7 @@ pub(crate) enum RingCommand {
 pub(crate) struct ProxyArgs {
     #[command(flatten)]
     pub(crate) common: AdminOptions,
-    /// The proxy's address, or name:HOST[:PORT] in a ring of named proxies.
+    /// The proxy's address, or name:HOST[:PORT] in a ring of named proxies, or the proxy as `proxy list` shows it.
     pub(crate) ip: String,
     /// The proxy's ring port [default: to add, the same as that of the proxy that is asked; to remove, the first that
     /// there is].

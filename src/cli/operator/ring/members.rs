@@ -1,6 +1,7 @@
 //! The proxies of the ring.
 
 use std::fmt::Display;
+use std::net::SocketAddr;
 
 use super::removal;
 use crate::operator::backends::changes::UNSYNCED;
@@ -16,7 +17,7 @@ use homing_api::operator::ring::{ChangeProxy, ListRing, ProxyAddress};
 use homing_core::ip_text::parse_lenient;
 use homing_wire::admin::{Peer, Reply, RingStatus};
 use homing_wire::name_text::host_text;
-use homing_wire::named_member::NamedMember;
+use homing_wire::named_member::{InvalidMember, NamedMember};
 
 /// Behind the status of a proxy after `homing leave`. "left" alone is the type of a neighbour.
 const HAS_LEFT: &str = "has left the tier";
@@ -92,21 +93,23 @@ fn table(peers: &[Peer]) -> Table {
 
 fn request(args: &ProxyArgs, add: bool) -> Result<ChangeProxy, Failure> {
     let wrong = |what: &dyn Display| Failure::usage(format!("'{}': {what}", args.ip));
-    let mut port = args.port;
-    let proxy = if NamedMember::is_meant_by(&args.ip) {
+    let (proxy, own_port) = if let Ok(address) = args.ip.parse::<SocketAddr>() {
+        (ProxyAddress::Ip(address.ip()), Some(address.port()))
+    } else if NamedMember::is_meant_by(&args.ip) || is_host_with_port(&args.ip) {
         let member: NamedMember = args.ip.parse().map_err(|cause| wrong(&cause))?;
-        if member.port.is_some() && args.port.is_some() {
-            return Err(wrong(&"the port is given twice"));
-        }
-        port = port.or(member.port);
-        ProxyAddress::Name(WrittenName(member.name))
+        (ProxyAddress::Name(WrittenName(member.name)), member.port)
     } else {
         let ip = parse_lenient(&args.ip)
             .filter(|_| !args.ip.bytes().all(|byte| byte.is_ascii_digit()))
             .ok_or_else(|| {
                 wrong(&"the address of a proxy is needed, not a name, or else name:HOST")
             })?;
-        ProxyAddress::Ip(ip)
+        (ProxyAddress::Ip(ip), None)
+    };
+    let port = match (own_port, args.port) {
+        (Some(0), _) => return Err(wrong(&InvalidMember::Port)),
+        (Some(_), Some(_)) => return Err(wrong(&"the port is given twice")),
+        (own, separate) => own.or(separate),
     };
     Ok(ChangeProxy {
         proxy,
@@ -114,6 +117,11 @@ fn request(args: &ProxyArgs, add: bool) -> Result<ChangeProxy, Failure> {
         is_new: add,
         is_forced: false,
     })
+}
+
+/// Whether the text is a named proxy as the status and the log show it.
+fn is_host_with_port(text: &str) -> bool {
+    text.matches(':').count() == 1
 }
 
 /// Removes a proxy, unless it would go on serving alone.
