@@ -62,7 +62,10 @@ groups:
           description: "All proxies are down, or Prometheus cannot scrape them in a job named homing. Try a login, and homing status at a proxy. For a tier that was removed, silence this for a day."
       - alert: HomingTierPartitioned
         expr: >-
-          count by (job, namespace) ((homing_ring_alone == 1 and homing_ring_directors > 1) or homing_ring_directors_refusing > 0)
+          count by (job, namespace) (
+            (homing_ring_alone == 1 and homing_ring_directors > 1 unless homing_fencing_lease_seconds)
+            or homing_ring_directors_refusing > 0
+          )
           and on (job, namespace) count by (job, namespace) (up{job="homing"} == 1) > 1
           unless on (job, namespace) homing_everybody_can_log_in{answer="yes"} == 0
         for: 2m
@@ -70,6 +73,13 @@ groups:
         annotations:
           summary: "Proxies serve without reaching the others"
           description: "Logins work, but a user can be on two backends. homing proxy list shows the sides. Repair the network or the ring's certificates, or stop the smaller side."
+      - alert: HomingMutualRemoval
+        expr: max by (job, namespace) (homing_ring_mutual_removal) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Two proxies have removed each other"
+          description: "Users may have been on two backends, so check their mailboxes. The lower address stays: run homing proxy add there for the other one."
       - alert: HomingTierAtRisk
         expr: max by (job, namespace) (homing_tier_verdict{answer="at_risk"}) == 1
         for: 10m
@@ -135,7 +145,7 @@ groups:
           summary: "Proxy {{ $labels.instance }}: the ring is not synced"
           description: "New users wait until the proxies agree. /api/v1/ring shows which connection is stalled."
       - alert: HomingAlone
-        expr: homing_ring_alone == 1 and homing_ring_directors > 1
+        expr: homing_ring_alone == 1 and homing_ring_directors > 1 unless homing_fencing_lease_seconds
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -317,7 +327,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is fenced, and rejects all logins"
-          description: "It reaches no majority of the proxies. homing proxy list shows which are missing."
+          description: "It reaches no majority of the proxies. homing status names those that are missing, and the way out."
+      - alert: HomingHalf
+        expr: homing_fencing_half == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} serves without the other proxy, and moves nobody"
+          description: "Failovers, drains and changes of backends do not work. Start or reconnect the other proxy. If it is switched off, run homing proxy remove --force."
       - alert: HomingFencingVoid
         expr: max by (director) (homing_fencing_director_unfenced) == 1
         for: 5m

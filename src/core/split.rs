@@ -41,6 +41,22 @@ impl Split {
         self.proxies > 1 && self.unreached.len() + 1 == self.proxies
     }
 
+    /// The missing proxies and both remedies, if the reached ones are no majority.
+    pub fn way_to_majority(&self) -> Option<String> {
+        let first = self.unreached.first()?;
+        let (them, each) = match self.unreached.len() {
+            1 => ("it", first.to_string()),
+            _ => ("them", "PROXY".to_owned()),
+        };
+        (2 * self.unreached.len() >= self.proxies).then(|| {
+            format!(
+                "this proxy does not reach {}. Start or reconnect {them}. For a proxy that is switched off or reaches \
+                 no backend, run `homing proxy remove --force {each}`",
+                names(self.unreached.iter())
+            )
+        })
+    }
+
     /// One sentence for each kind of rejection, with its remedy.
     pub fn rejection_texts(&self) -> impl Iterator<Item = String> {
         let kinds = [

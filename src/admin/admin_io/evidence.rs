@@ -53,6 +53,7 @@ pub(super) fn gather(daemon: &DaemonHandles) -> ProxyEvidence {
         awaits_rules_for: waiting_since.map(|since| clock::mono().duration_since(since).as_secs()),
         is_witness: config.is_witness(),
         has_fencing: facts.ring.fencing.is_some(),
+        may_be_half: facts.ring.fencing.is_some() && facts.ring.proxies == 2,
         outcomes: outcomes.rows(clock::mono()),
         earlier_outcomes: outcomes.earlier_rows(clock::mono()),
         rejected_logins: outcomes.rejected_logins(clock::mono()),

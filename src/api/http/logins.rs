@@ -38,6 +38,8 @@ pub struct Logins {
     pub proxies_refusing: Vec<String>,
     /// An authenticated majority rejects this named proxy, so it serves no clients.
     pub excluded: bool,
+    /// The proxy that this one has removed, and that has removed this one; null: there is none.
+    pub mutual_removal: Option<String>,
     /// Other proxies that reject clients after `homing proxy drain`.
     pub proxies_left: Vec<String>,
     /// The answer is `partly` only because proxies have left.
@@ -78,10 +80,14 @@ pub struct Fencing {
     pub proxies_awaited: Vec<String>,
     /// Users whose moves wait.
     pub moves_held: usize,
-    /// Proxies that serve without a lease: Dovecot's, and those with fencing off. They make the promise void.
+    /// Proxies that serve without a lease: those with fencing off, but not Dovecot's directors. They make the promise void.
     #[serde(rename = "directors_unfenced")]
     #[schemars(with = "Vec<String>")]
     pub proxies_unfenced: Vec<MemberId>,
+    /// The missing one of two proxies, while this one serves and moves nobody; null: this proxy is no half.
+    pub half_of: Option<String>,
+    /// The other of two proxies, while it is stopped and this one is a majority; null: it is not.
+    pub stopped: Option<String>,
 }
 
 impl Fencing {
@@ -92,6 +98,8 @@ impl Fencing {
             proxies_awaited: status.awaited.iter().map(MemberId::to_string).collect(),
             moves_held: status.held_moves,
             proxies_unfenced: status.unfenced.clone(),
+            half_of: status.half_of.map(|other| other.to_string()),
+            stopped: status.stopped.map(|other| other.to_string()),
         }
     }
 }
@@ -186,6 +194,7 @@ impl Logins {
             proxies_missing: facts.ring.missing.clone(),
             proxies_refusing: refusing.map(|id| id.to_string()).collect(),
             excluded: facts.ring.split.is_excluded,
+            mutual_removal: facts.ring.split.mutual_removal.map(|other| other.to_string()),
             proxies_left: facts.ring.absent.clone(),
             votes_missing: facts.no_quorum.map_or(0, |it| it.needed - it.votes),
             fencing: facts.ring.fencing.as_ref().map(Fencing::of),

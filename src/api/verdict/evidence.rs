@@ -191,6 +191,9 @@ pub struct ProxyEvidence {
     pub is_witness: bool,
     /// The proxy serves only while it reaches a majority.
     pub has_fencing: bool,
+    /// As one of two proxies it needs no majority to go on serving. 1.4.0 does.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub may_be_half: bool,
     /// The recent logins, deliveries and lookups.
     pub outcomes: Vec<OutcomeRow>,
     /// For each service without a recent success: its last one, and the failures since.

@@ -148,14 +148,16 @@ fn redundancy(tier: &TierEvidence) -> Option<Symptom<'_>> {
         .filter(|(_, evidence)| evidence.standing == Standing::Starting)
         .count();
     let voters = tier.members().count() + starting + tier.unknown.len() - tier.silent().count();
-    let has_fencing = tier
-        .proxies
-        .iter()
-        .any(|(_, evidence)| evidence.has_fencing);
+    // Beside Dovecot's director all proxies count as present.
+    let needs_majority = !tier.has_deaf_neighbour
+        && tier
+            .proxies
+            .iter()
+            .any(|(_, evidence)| evidence.has_fencing && !evidence.may_be_half);
     let statement = match tier.accepting() {
         0 => return None,
         1 if all - witnesses > 1 && starting == 0 => findings::last_proxy(),
-        _ if has_fencing && all > 1 && 2 * (voters - 1) <= all => {
+        _ if needs_majority && all > 1 && 2 * (voters - 1) <= all => {
             findings::bare_majority(voters, all)
         }
         _ => return None,

@@ -22,6 +22,9 @@ impl<M: Machine> RingIo<M> {
         match self.splits.watch.look(self.machine.ring().split(), now) {
             Some(SplitNews::Split(line)) => {
                 tracing::warn!("{line}");
+                if let Some(remedies) = self.way_to_majority() {
+                    tracing::warn!("fencing: no majority: {remedies}");
+                }
                 if let Some(steps) = self.stale_voters() {
                     tracing::warn!("fencing: voters are silent, but still count: {steps}");
                 }
@@ -31,6 +34,15 @@ impl<M: Machine> RingIo<M> {
             }
             None => {}
         }
+    }
+
+    /// `None` also while one of two proxies has its lease, which then lasts.
+    fn way_to_majority(&self) -> Option<String> {
+        let view = self.machine.ring().view();
+        let fencing = view.fencing?;
+        let is_at_stake = fencing.lease_secs == 0 || fencing.proxies > 2;
+        let remedies = view.split.way_to_majority();
+        remedies.filter(|_| is_at_stake && !view.split.is_excluded)
     }
 
     fn stale_voters(&self) -> Option<String> {

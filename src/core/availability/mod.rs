@@ -7,6 +7,7 @@
 mod certificate;
 mod facts;
 mod fence_command;
+mod fencing;
 mod homes;
 mod locators;
 mod logins;
@@ -17,7 +18,6 @@ mod spellings;
 mod split;
 mod state_file;
 mod tier;
-mod unfenced;
 mod unreachable;
 
 use std::cmp::Reverse;
@@ -179,15 +179,18 @@ impl Facts {
 
     /// All objections, each cause before its effects.
     pub fn objections(&self) -> Vec<Statement> {
-        let fencing = self.ring.fencing.as_ref().and_then(of_fencing);
-        let ring = split::objections(&self.ring).chain(fencing);
+        let fencing = self.ring.fencing.as_ref();
+        // The findings of a half and of a stopped partner replace the general ones.
+        let is_half = fencing.is_some_and(|status| status.half_of.is_some());
+        let has_stopped = fencing.is_some_and(|status| status.stopped.is_some());
+        let ring = split::objections(&self.ring).chain(fencing.and_then(fencing::of_lease));
         let ring = ring.chain(of_ring(&self.ring));
         let ring = tier::own_absence(self).into_iter().chain(ring);
         let unreachable = self.unreachable.iter();
         ring.chain(placement::objection(&self.ring.rules))
             .chain(self.reaches_no_backend.then(findings::proxy_isolated))
             .chain(self.fence_command.objections())
-            .chain(self.ring.fencing.as_ref().and_then(unfenced::objection))
+            .chain(fencing.into_iter().flat_map(fencing::of_unfenced))
             .chain(self.full_backends.iter().cloned())
             .chain(unreachable.map(|it| it.objection(self.ring.proxies)))
             .chain(self.locators.iter().cloned())
@@ -201,9 +204,9 @@ impl Facts {
             )
             .chain(tier::absence_of_others(&self.ring.absent))
             .chain(self.map_refusal.as_ref().map(findings::user_map_refused))
-            .chain(missing(&self.ring))
+            .chain(missing(&self.ring).filter(|_| !has_stopped))
             .chain(tier::too_old_voters(&self.too_old_voters))
-            .chain(self.no_quorum.map(NoQuorum::objection))
+            .chain(self.no_quorum.filter(|_| !is_half).map(NoQuorum::objection))
             .chain(self.ring.tunnel.as_ref().map(findings::link_down))
             .chain(self.homes.objections())
             .chain(logins::of_overdue_moves(self.ring.overdue_moves))
@@ -222,15 +225,6 @@ fn of_ring(ring: &Ring) -> Option<Statement> {
         Some(findings::ring_not_joined())
     } else {
         (ring.unsynced >= AGREED).then(|| findings::ring_not_synced(ring.unsynced))
-    }
-}
-
-fn of_fencing(status: &FencingStatus) -> Option<Statement> {
-    let (present, all) = (status.present, status.proxies);
-    match (status.lease_secs, status.awaited.first()) {
-        (0, _) => Some(findings::lease_expired(present, all)),
-        (_, Some(proxy)) => Some(findings::lease_awaited(proxy, status.held_moves)),
-        (seconds, None) => (2 * present <= all).then(|| findings::lease_expires(seconds)),
     }
 }
 
@@ -345,7 +339,8 @@ mod tests {
                 awaited: awaited.to_vec(),
                 held_moves: 7,
                 unfenced: Vec::new(),
-            };
+directors: Vec::new(),
+};
             |it: &mut Facts| it.ring.fencing = Some(status)
         };
         let third = MemberId::new([10, 0, 0, 3].into(), 9090);

@@ -386,7 +386,7 @@ findings! {
     bare_majority(voters, all): NoRedundancy, AtRisk,
         heading: "the loss of one more proxy would stop the tier",
         text: "{voters} of {all} are in the ring, and fencing needs a majority",
-        next: "homing proxy list", see: "docs/guides/fencing.md#the-price";
+        next: "homing proxy list", see: "docs/guides/fencing.md#three-proxies-or-more";
     /// The difference is at least 10 s.
     clocks_differ(difference, behind, proxy): ProxyWarning, AtRisk,
         text: "its clock is {difference} {behind} that of proxy {proxy}: check NTP",
@@ -395,6 +395,30 @@ findings! {
     proxy_excluded(): ProxyWarning, No, own: No,
         text: "a majority refuses this proxy, and it serves no clients",
         next: "homing proxy list", see: "docs/guides/named-proxies.md#a-rejected-proxy";
+    /// The removal outranks the setting `proxies`. If the proxy is to stay out, stop it.
+    proxy_removed(by): ProxyWarning, No, own: No,
+        text: "proxy {by} has removed this proxy, which serves no clients until `homing proxy add` is run there",
+        next: "homing events --commands", see: "docs/guides/fencing.md#the-way-out";
+    /// Both have moved users by themselves. Check the mailboxes of users who were active at both, and add the higher
+    /// address again at the lower one.
+    mutual_removal(other): ProxyWarning, AtRisk, own: Partly,
+        text: "this proxy and proxy {other} have removed each other, so users may have been on two backends. The \
+               lower address stays: run `homing proxy add` there for the other one",
+        next: "homing events --commands", see: "docs/guides/fencing.md#the-way-out";
+    /// One of two proxies serves without the other. Kicks, bans and suspensions work.
+    half(other): ProxyWarning, AtRisk,
+        text: "it serves without proxy {other}, so moves, drains, failovers and changes of backends do not work, and \
+               after a restart it would serve nobody. Start or reconnect that proxy. If it is switched off or reaches \
+               no backend, run `homing proxy remove --force {other}`",
+        next: "homing proxy list", see: "docs/guides/fencing.md#two-proxies";
+    /// One of two proxies has said goodbye, or was added and has not started. Commands and failovers work.
+    partner_stopped(other): Note, Yes,
+        text: "proxy {other} has stopped: this one is a majority until it is back, but cannot restart without it",
+        next: "homing proxy list", see: "docs/guides/fencing.md#two-proxies";
+    /// A start needs a majority too, since saved state may be outdated.
+    no_majority(remedies): ProxyWarning, No, own: No,
+        text: "no majority: {remedies}",
+        next: "homing proxy list", see: "docs/guides/fencing.md#the-way-out";
     /// Another proxy has refused this one, cannot be authenticated, or is too old for this ring.
     proxy_rejected(rejection): ProxyWarning, AtRisk, own: Partly,
         text: "{rejection}",
@@ -408,6 +432,10 @@ findings! {
         text: "the promise of fencing is void: unfenced at {proxies}. Upgrade that proxy and set \
                director_fencing = true, or remove it",
         next: "homing proxy list", see: "docs/guides/fencing.md#switching-it-on";
+    /// Until the last director is replaced, a partition may put a user on two backends, as it could before.
+    directors_unfenced(directors): Note, Yes,
+        text: "Dovecot's directors have no lease, and keep serving when they are cut off: {directors}",
+        next: "homing ring status", see: "docs/guides/fencing.md";
     /// Check the routes and firewalls between the two.
     link_down(proxy): ProxyWarning, AtRisk, own: Partly,
         text: "the link to proxy {proxy} is down: the ring goes through the other proxies",
@@ -443,11 +471,11 @@ findings! {
     /// The proxy serves again when it reaches a majority.
     lease_expired(present, all): Transient, Yes, own: No,
         text: "the proxy is fenced, with {present} of {all} proxies in its ring: logins are rejected",
-        next: "homing proxy list", see: "docs/guides/fencing.md#watching-it";
+        next: "homing proxy list", see: "docs/guides/fencing.md#three-proxies-or-more";
     /// The proxy serves until its lease expires.
     lease_expires(seconds): Transient, Yes, own: Partly,
         text: "the proxy reaches no majority: it is fenced in {seconds} s",
-        next: "homing proxy list", see: "docs/guides/fencing.md#watching-it";
+        next: "homing proxy list", see: "docs/guides/fencing.md#three-proxies-or-more";
     /// The wait ends when that lease has certainly expired.
     lease_awaited(proxy, users): Transient, Yes, own: Partly,
         text: "proxy {proxy} may still hold a lease: moves wait for it, with {users} users",

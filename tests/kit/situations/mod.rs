@@ -442,6 +442,10 @@ pub static SITUATIONS: &[Situation] = &[
             stage.each_proxy(|proxy| proxy.has_fencing = true);
         },
     ),
+    harmless("two proxies that may be halves", |stage| {
+        stage.proxies.truncate(2);
+        stage.each_proxy(|proxy| (proxy.has_fencing, proxy.may_be_half) = (true, true));
+    }),
     harmless("two proxies and a witness", |stage| {
         stage.each_proxy(|proxy| proxy.has_fencing = true);
         stage.proxies[2].is_witness = true;

@@ -34,8 +34,10 @@ pub fn write_metrics(logins: &Logins, verdict: Option<&Verdict>, out: &mut Expos
     let help = "Proxies that respond, and reject this one or cannot be authenticated.";
     let refusing = logins.proxies_refusing.len();
     out.gauge("homing_ring_directors_refusing", help, refusing);
-    let help = "1: an authenticated majority rejects this named proxy, so it serves no clients.";
+    let help = "1: this proxy was removed, or an authenticated majority rejects it, so it serves no clients.";
     out.gauge("homing_ring_excluded", help, logins.excluded);
+    let help = "1: this proxy and another have removed each other, so users may have been on two backends.";
+    out.gauge("homing_ring_mutual_removal", help, logins.mutual_removal.is_some());
     let help =
         "Votes that the quorum for a failover lacks. Above 0 a failed backend stays in service.";
     out.gauge("homing_health_votes_missing", help, logins.votes_missing);
@@ -64,7 +66,10 @@ pub fn write_metrics(logins: &Logins, verdict: Option<&Verdict>, out: &mut Expos
     let help = "With director_fencing: users whose moves wait until all proxies have confirmed or are fenced.";
     let held = fencing.map(|it| it.moves_held);
     out.gauge("homing_fencing_moves_held", help, held);
-    let help = "With director_fencing: 1 for each proxy that serves without a lease, and so makes the promise void.";
+    let help = "With director_fencing: 1 while this proxy serves without the other of two, and moves nobody.";
+    let is_half = fencing.map(|fencing| fencing.half_of.is_some());
+    out.gauge("homing_fencing_half", help, is_half);
+    let help = "With director_fencing: 1 for each Homing that serves without a lease, and so makes the promise void.";
     out.family("homing_fencing_director_unfenced", Gauge, help);
     for proxy in fencing.iter().flat_map(|fencing| &fencing.proxies_unfenced) {
         out.sample(&[("director", &proxy.to_string())], true);

@@ -43,8 +43,10 @@ pub struct FencingStatus {
     pub awaited: Vec<MemberId>,
     /// Users whose moves wait for a roll call.
     pub held_moves: usize,
-    /// Proxies that serve without a lease: Dovecot's, and those with fencing off. They make the promise void.
+    /// Homings that serve with fencing off. They make the promise void.
     pub unfenced: Vec<MemberId>,
+    /// Dovecot's directors that roll calls have met. They serve without a lease too.
+    pub directors: Vec<MemberId>,
     /// The other proxy of two, while this one serves without it and changes nobody's place.
     pub half_of: Option<MemberId>,
     /// The other proxy of two has said GOODBYE, or was added and has not started. This one is a majority.
@@ -275,6 +277,7 @@ impl Leases {
                     .iter()
                     .any(|process| lease.awaited.contains(process))
         };
+        let (unfenced, directors) = self.unfenced().partition(|&proxy| is_homing(proxy, mesh));
         Some(FencingStatus {
             lease_secs: self
                 .until(mesh)
@@ -288,7 +291,8 @@ impl Leases {
             proxies: mesh.listed().count(),
             awaited: mesh.listed().filter(is_awaited).collect(),
             held_moves,
-            unfenced: self.unfenced().collect(),
+            unfenced,
+            directors,
             half_of: self.half_of().filter(|&other| mesh.is_listed(other)),
             stopped: lease
                 .partner
@@ -560,11 +564,7 @@ impl Lease {
         };
         let unfenced: BTreeSet<MemberId> = mesh.listed().filter(is_unfenced).collect();
         for &added in unfenced.difference(&self.unfenced) {
-            let is_homing = mesh
-                .members()
-                .get(added)
-                .is_some_and(|member| member.homing);
-            mesh.log(Event::Notice(if is_homing {
+            mesh.log(Event::Notice(if is_homing(added, mesh) {
                 Notice::PromiseVoid(added)
             } else {
                 Notice::DirectorHasNoLease(added)
@@ -575,6 +575,10 @@ impl Lease {
         }
         self.unfenced = unfenced;
     }
+}
+
+fn is_homing(proxy: MemberId, mesh: &Mesh) -> bool {
+    mesh.members().get(proxy).is_some_and(|member| member.homing)
 }
 
 /// Whether this proxy knows all that any proxy with a lease may know. One without a lease must have been told by

@@ -246,6 +246,32 @@ tests:
       - expr: count by (alertname) (max_over_time(ALERTS{alertstate='firing',severity='critical'}[30m]))
         eval_time: 30m
         exp_samples: []
+  - name: two halves warn, and page nobody
+    interval: 1m
+    input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
+      - {series: 'up{job="homing",instance="d2:8080"}', values: '1x60'}
+      - {series: 'homing_ring_alone{job="homing",instance="d2:8080"}', values: '1x60'}
+      - {series: 'homing_ring_directors{job="homing",instance="d2:8080"}', values: '2x60'}
+      - {series: 'homing_fencing_lease_seconds{job="homing",instance="d2:8080"}', values: '20x60'}
+      - {series: 'homing_fencing_half{job="homing",instance="d2:8080"}', values: '1x60'}
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate='firing'}[30m]))
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="HomingHalf"}', value: 1}
+  - name: a mutual removal pages once
+    interval: 1m
+    input_series:
+      - {series: 'up{job="homing",instance="d1:8080"}', values: '1x60'}
+      - {series: 'up{job="homing",instance="d2:8080"}', values: '1x60'}
+      - {series: 'homing_ring_mutual_removal{job="homing",instance="d1:8080"}', values: '0x10 1x50'}
+      - {series: 'homing_ring_mutual_removal{job="homing",instance="d2:8080"}', values: '0x10 1x50'}
+    promql_expr_test:
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate='firing',severity='critical'}[30m]))
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="HomingMutualRemoval"}', value: 1}
   - name: a proxy that is alone pages if the others run
     interval: 1m
     input_series:
