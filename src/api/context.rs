@@ -62,7 +62,11 @@ impl Context {
                 });
             }
             Command::DirectorAdd { ip, port } => TierCommand::AddProxy(proxy(ip, port)),
-            Command::DirectorRemove { ip, port, force: true } => TierCommand::ForceRemoveProxy { ip, port },
+            Command::DirectorRemove {
+                ip,
+                port,
+                force: true,
+            } => TierCommand::ForceRemoveProxy { ip, port },
             Command::DirectorRemove { ip, port: None, .. } => TierCommand::RemoveProxyAt(ip),
             Command::DirectorRemove { ip, port, .. } => TierCommand::RemoveProxy(proxy(ip, port)),
             Command::HostSet(ref arguments) => {

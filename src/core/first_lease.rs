@@ -66,12 +66,20 @@ impl FirstLease {
         let is_certain = |proxy: &MemberId| {
             *proxy == self.me || self.old == OldService::Leased && self.heard.contains(proxy)
         };
-        let mut missing = Vec::from_iter(self.proxies.iter().copied().filter(|proxy| !is_certain(proxy)));
+        let mut missing = Vec::from_iter(
+            self.proxies
+                .iter()
+                .copied()
+                .filter(|proxy| !is_certain(proxy)),
+        );
         let lacking = needed.saturating_sub(self.proxies.len() - missing.len());
         if lacking == 0 {
             return Ok(());
         }
-        let in_doubt = missing.iter().copied().filter(|proxy| self.may_be_in_ring(proxy));
+        let in_doubt = missing
+            .iter()
+            .copied()
+            .filter(|proxy| self.may_be_in_ring(proxy));
         let running = Vec::from_iter(knock(in_doubt.collect()).take(lacking));
         if running.len() == lacking {
             return Ok(());
@@ -116,7 +124,10 @@ mod tests {
     }
 
     fn name(number: u8) -> MemberId {
-        MemberId::of_name(&format!("proxy-{number}.example.org").parse().unwrap(), 9090)
+        MemberId::of_name(
+            &format!("proxy-{number}.example.org").parse().unwrap(),
+            9090,
+        )
     }
 
     /// Proxy 1 of `proxies`, without voters.
@@ -131,12 +142,17 @@ mod tests {
     }
 
     fn check(upgrade: &FirstLease, listening: &[MemberId]) -> Result<(), NoLease> {
-        upgrade.check(|doubtful| doubtful.into_iter().filter(|proxy| listening.contains(proxy)))
+        upgrade.check(|doubtful| {
+            doubtful
+                .into_iter()
+                .filter(|proxy| listening.contains(proxy))
+        })
     }
 
     #[test]
     fn a_ring_of_addresses_needs_a_majority_of_the_new_list() {
-        let cases: [(u8, OldService, &[u8], &[u8], bool); 13] = [
+        type Case = (u8, OldService, &'static [u8], &'static [u8], bool);
+        let cases: [Case; 13] = [
             (1, Lone, &[], &[], true),
             (2, Lone, &[], &[], false),
             (2, Lone, &[], &[2], true),
@@ -156,7 +172,11 @@ mod tests {
         for (proxies, old, heard, listening, is_accepted) in cases {
             let upgrade = upgrade(address, proxies, old, heard);
             let listening = Vec::from_iter(listening.iter().copied().map(address));
-            assert_eq!(check(&upgrade, &listening).is_ok(), is_accepted, "{upgrade:?} {listening:?}");
+            assert_eq!(
+                check(&upgrade, &listening).is_ok(),
+                is_accepted,
+                "{upgrade:?} {listening:?}"
+            );
         }
     }
 

@@ -123,9 +123,11 @@ fn lease(lease_secs: u64, present: usize) -> FencingStatus {
         proxies: 3,
         awaited: Vec::new(),
         held_moves: 7,
-unfenced: Vec::new(),
-directors: Vec::new(),
-}
+        unfenced: Vec::new(),
+        directors: Vec::new(),
+        half_of: None,
+        stopped: None,
+    }
 }
 
 /// The name of a proxy's state, and how it differs from a good one.
@@ -149,12 +151,23 @@ const OWN_STATES: &[OwnState] = &[
     }),
     ("half", |facts| {
         (facts.ring.proxies, facts.ring.missing) = (2, vec![member(2).to_string()]);
-        facts.no_quorum = Some(NoQuorum { votes: 1, needed: 2 });
-        facts.ring.fencing = Some(FencingStatus { proxies: 2, half_of: Some(member(2)), ..lease(20, 1) });
+        facts.no_quorum = Some(NoQuorum {
+            votes: 1,
+            needed: 2,
+        });
+        facts.ring.fencing = Some(FencingStatus {
+            proxies: 2,
+            half_of: Some(member(2)),
+            ..lease(20, 1)
+        });
     }),
     ("partner stopped", |facts| {
         (facts.ring.proxies, facts.ring.missing) = (2, vec![member(2).to_string()]);
-        facts.ring.fencing = Some(FencingStatus { proxies: 2, stopped: Some(member(2)), ..lease(20, 1) });
+        facts.ring.fencing = Some(FencingStatus {
+            proxies: 2,
+            stopped: Some(member(2)),
+            ..lease(20, 1)
+        });
     }),
     ("start without a majority", |facts| {
         facts.ring.split.proxies = 3;
@@ -167,7 +180,10 @@ const OWN_STATES: &[OwnState] = &[
         facts.ring.split.mutual_removal = Some(member(2));
     }),
     ("beside Dovecot's directors", |facts| {
-        facts.ring.fencing = Some(FencingStatus { directors: vec![member(2), member(3)], ..lease(19, 3) });
+        facts.ring.fencing = Some(FencingStatus {
+            directors: vec![member(2), member(3)],
+            ..lease(19, 3)
+        });
     }),
     ("rejected", |facts| {
         facts.ring.split.is_excluded = true;

@@ -194,7 +194,11 @@ impl Logins {
             proxies_missing: facts.ring.missing.clone(),
             proxies_refusing: refusing.map(|id| id.to_string()).collect(),
             excluded: facts.ring.split.is_excluded,
-            mutual_removal: facts.ring.split.mutual_removal.map(|other| other.to_string()),
+            mutual_removal: facts
+                .ring
+                .split
+                .mutual_removal
+                .map(|other| other.to_string()),
             proxies_left: facts.ring.absent.clone(),
             votes_missing: facts.no_quorum.map_or(0, |it| it.needed - it.votes),
             fencing: facts.ring.fencing.as_ref().map(Fencing::of),

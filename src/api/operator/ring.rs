@@ -102,7 +102,11 @@ impl Operation for ChangeProxy {
         let command = if self.is_new {
             Command::DirectorAdd { ip, port }
         } else {
-            Command::DirectorRemove { ip, port, force: self.is_forced }
+            Command::DirectorRemove {
+                ip,
+                port,
+                force: self.is_forced,
+            }
         };
         Ok(ChangedProxy {
             address,

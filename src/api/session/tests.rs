@@ -167,7 +167,10 @@ fn every_order_is_the_one_that_was_meant() {
         ),
         (
             "DIRECTOR-REMOVE\t10.0.0.1\t\tforce",
-            order(TierCommand::ForceRemoveProxy { ip: ip(a).wire_form(), port: None }),
+            order(TierCommand::ForceRemoveProxy {
+                ip: ip(a).wire_form(),
+                port: None,
+            }),
         ),
         (
             "USER-KICK\tal",

@@ -17,7 +17,8 @@ pub(super) fn stop_obstacles(tier: &TierReport, proxy: &ProxySummary) -> Vec<Str
     let directors = tier
         .unanswered
         .iter()
-        .filter(|silent| silent.reason == NoAnswer::Unsupported).count();
+        .filter(|silent| silent.reason == NoAnswer::Unsupported)
+        .count();
     let (left, all) = (
         others().count() + directors,
         tier.proxies.len() + tier.unanswered.len(),

@@ -339,8 +339,8 @@ mod tests {
                 awaited: awaited.to_vec(),
                 held_moves: 7,
                 unfenced: Vec::new(),
-directors: Vec::new(),
-};
+                directors: Vec::new(),
+            };
             |it: &mut Facts| it.ring.fencing = Some(status)
         };
         let third = MemberId::new([10, 0, 0, 3].into(), 9090);

@@ -131,7 +131,9 @@ impl Health {
             Decision::FailoverBlocked(obstacle) | Decision::ReturnBlocked(obstacle) => {
                 match obstacle {
                     Obstacle::OnlyReports | Obstacle::Unchecked => RecoveryException::Passive,
-                    Obstacle::Half(_) | Obstacle::Mixed(_) | Obstacle::NoQuorum(..) => RecoveryException::NoQuorum,
+                    Obstacle::Half(_) | Obstacle::Mixed(_) | Obstacle::NoQuorum(..) => {
+                        RecoveryException::NoQuorum
+                    }
                     Obstacle::NotJoined | Obstacle::Other(_) | Obstacle::Standby(_) => return None,
                 }
             }

@@ -195,7 +195,10 @@ pub struct View {
 impl View {
     /// How many proxies may vote, reachable or not.
     fn electorate(&self) -> u32 {
-        let running = self.proxies.iter().filter(|&&proxy| Some(proxy) != self.stopped);
+        let running = self
+            .proxies
+            .iter()
+            .filter(|&&proxy| Some(proxy) != self.stopped);
         u32::try_from(running.count().max(1)).unwrap_or(u32::MAX)
     }
 }

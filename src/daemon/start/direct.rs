@@ -146,7 +146,9 @@ pub(super) fn direct(
         driver.restore_rules(&restored.ring.rules);
     }
     if let Some(before) = &mut origin.before {
-        before.require_lease(driver.ring()).map_err(Refused::environment)?;
+        before
+            .require_lease(driver.ring())
+            .map_err(Refused::environment)?;
     }
     let apply = Rc::new(apply(
         origin.config_file.clone(),

@@ -27,9 +27,17 @@ pub(crate) fn check(ring: &Ring, permit: Permit, rules: &[RulesLine]) -> Result<
     let first_lease = FirstLease {
         me: view.me,
         proxies: view.proxies.clone(),
-        has_voters: ring.saved_votes().is_some_and(|votes| votes.voters.is_some()),
-        old: old_service(permit, rules.first().is_some_and(|own| own.proxy == view.me)),
-        heard: others.filter(|line| line.stance != Stance::Ended).map(|line| line.proxy).collect(),
+        has_voters: ring
+            .saved_votes()
+            .is_some_and(|votes| votes.voters.is_some()),
+        old: old_service(
+            permit,
+            rules.first().is_some_and(|own| own.proxy == view.me),
+        ),
+        heard: others
+            .filter(|line| line.stance != Stance::Ended)
+            .map(|line| line.proxy)
+            .collect(),
     };
     first_lease.check(|proxies| knock_at_all(proxies, &view))
 }
@@ -68,7 +76,11 @@ fn knock_at_all(proxies: Vec<MemberId>, view: &RingView) -> impl Iterator<Item =
         });
     }
     let end = clock::mono() + KNOCK_LIMIT;
-    std::iter::from_fn(move || accepted.recv_timeout(end.duration_since(clock::mono())).ok())
+    std::iter::from_fn(move || {
+        accepted
+            .recv_timeout(end.duration_since(clock::mono()))
+            .ok()
+    })
 }
 
 fn knock(source: Option<IpAddr>, to: SocketAddr) -> std::io::Result<()> {

@@ -22,9 +22,7 @@ pub(crate) fn check(s: &Config, document: &Document, problems: &mut Problems<'_>
     };
     if proxies > most {
         let key = key::director_servers;
-        let what = format!(
-            "{proxies} proxies are too many for fencing: run fewer, or {OPT_OUT}"
-        );
+        let what = format!("{proxies} proxies are too many for fencing: run fewer, or {OPT_OUT}");
         let accepted = format!("up to {most} proxies");
         problems.error(document.place(key), key.name, what, accepted);
     }

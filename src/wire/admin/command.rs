@@ -365,7 +365,8 @@ mod tests {
             Just(Command::HostListRemoved),
             any::<bool>().prop_map(|tls| Command::DirectorList { tls }),
             (any::<IpAddr>(), port()).prop_map(|(ip, port)| Command::DirectorAdd { ip, port }),
-            (any::<(IpAddr, bool)>(), port()).prop_map(|((ip, force), port)| Command::DirectorRemove { ip, port, force }),
+            (any::<(IpAddr, bool)>(), port())
+                .prop_map(|((ip, force), port)| Command::DirectorRemove { ip, port, force }),
             weight(false).prop_map(Command::HostSet),
             weight(true).prop_map(Command::HostUpdate),
             any::<BackendId>().prop_map(Command::HostUp),

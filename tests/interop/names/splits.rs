@@ -315,7 +315,10 @@ fn a_ring_without_voters_gets_fencing_with_its_added_proxy_once_that_runs() {
     first.line.site.remove("director_fencing");
     first.line.site.write();
     let refusal = first.line.upgrade_in_vain();
-    assert!(refusal.contains(&format!("missing: {}", name(3))), "{refusal}");
+    assert!(
+        refusal.contains(&format!("missing: {}", name(3))),
+        "{refusal}"
+    );
 
     let third = start(3, &[1, 2, 3]);
     wait_for_ring(&[&first, &second, &third]);

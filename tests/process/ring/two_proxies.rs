@@ -34,7 +34,10 @@ fn http(tier: &Tier, proxy: usize) -> At {
 }
 
 fn is_ready(tier: &Tier, proxy: usize) -> bool {
-    Request::new("GET", "/readyz").send(&http(tier, proxy)).status == 200
+    Request::new("GET", "/readyz")
+        .send(&http(tier, proxy))
+        .status
+        == 200
 }
 
 /// Waits until `homing status` has all these texts, and returns it.
@@ -52,10 +55,15 @@ fn wait_status(tier: &Tier, proxy: usize, texts: &[&str]) -> String {
 fn move_ann(tier: &Tier) {
     let new = 1 - tier.backend_of(0, "ann").unwrap();
     wait_until("the move is accepted", || {
-        tier.run(0, &["user", "move", "ann", &tier.backend(new), "--now"]).0 == 0
+        tier.run(0, &["user", "move", "ann", &tier.backend(new), "--now"])
+            .0
+            == 0
     });
     let (_, response) = tier.try_login(0, "ann");
-    assert!(response.contains(&format!("Logged in at {new}")), "{response}");
+    assert!(
+        response.contains(&format!("Logged in at {new}")),
+        "{response}"
+    );
 }
 
 #[test]
@@ -71,7 +79,11 @@ fn a_half_serves_and_moves_nobody_until_the_other_is_removed_by_force() {
     tier.expect(&["backend", "disable", &other], 75, WAY_OUT);
     assert!(session.is_answered());
 
-    tier.expect(&["proxy", "remove", &lost, "--force"], 0, "reach no backend");
+    tier.expect(
+        &["proxy", "remove", &lost, "--force"],
+        0,
+        "reach no backend",
+    );
     move_ann(&tier);
     assert!(!session.is_answered());
 
@@ -105,7 +117,9 @@ fn after_a_goodbye_the_other_is_a_majority_and_the_stopped_one_is_none() {
     assert!(tier.proxies[1].wait_log(WAY_OUT).contains(&missing));
     assert!(!is_ready(&tier, 1));
     let path = format!("/api/v1/ring/{}?force=true", tier.proxy_ip(0));
-    Request::new("DELETE", &path).send(&http(&tier, 1)).expect(200);
+    Request::new("DELETE", &path)
+        .send(&http(&tier, 1))
+        .expect(200);
     log_in_soon(&tier, 1, "bob");
 }
 

@@ -45,7 +45,12 @@ fn a_lone_proxy_joins_a_ring_only_when_a_majority_of_that_runs() {
     let (mut tier, mut session) = start(1);
     tier.proxies[0].upgrade();
     let list = format!("\"{} {}\"", tier.proxy(0), tier.proxy(1));
-    let ring_listener = |proxy| format!("[[listener]]\ntype = \"ring\"\naddress = \"{}:{RING_PORT}\"\n", tier.proxy_ip(proxy));
+    let ring_listener = |proxy| {
+        format!(
+            "[[listener]]\ntype = \"ring\"\naddress = \"{}:{RING_PORT}\"\n",
+            tier.proxy_ip(proxy)
+        )
+    };
     let [first, second] = [0, 1].map(ring_listener);
     let config = tier.proxies[0].site.config();
     let text = tier.proxies[0].site.text();

@@ -37,7 +37,11 @@ pub fn write_metrics(logins: &Logins, verdict: Option<&Verdict>, out: &mut Expos
     let help = "1: this proxy was removed, or an authenticated majority rejects it, so it serves no clients.";
     out.gauge("homing_ring_excluded", help, logins.excluded);
     let help = "1: this proxy and another have removed each other, so users may have been on two backends.";
-    out.gauge("homing_ring_mutual_removal", help, logins.mutual_removal.is_some());
+    out.gauge(
+        "homing_ring_mutual_removal",
+        help,
+        logins.mutual_removal.is_some(),
+    );
     let help =
         "Votes that the quorum for a failover lacks. Above 0 a failed backend stays in service.";
     out.gauge("homing_health_votes_missing", help, logins.votes_missing);

@@ -159,7 +159,10 @@ fn send(client: &mut Client, args: &ProxyArgs, request: &ChangeProxy) -> Done {
             if request.is_forced {
                 eprintln!("{name}: {FORCED}");
             } else if args.common.reports_changes() {
-                eprintln!("{name}: {}", if request.is_new { "added" } else { "removed" });
+                eprintln!(
+                    "{name}: {}",
+                    if request.is_new { "added" } else { "removed" }
+                );
             }
             Ok(Outcome::default())
         }

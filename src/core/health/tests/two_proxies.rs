@@ -5,7 +5,14 @@ use super::*;
 
 /// The second proxy has gone, and then backend 1 fails.
 fn survivor(quorum: u32, tell: impl FnOnce(&mut World)) -> World {
-    let mut world = World::new(2, 4, &Policy { quorum, ..fencing() });
+    let mut world = World::new(
+        2,
+        4,
+        &Policy {
+            quorum,
+            ..fencing()
+        },
+    );
     world.let_fence_succeed(1);
     world.run(5);
     world.kill(1);

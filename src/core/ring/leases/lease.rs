@@ -578,7 +578,9 @@ impl Lease {
 }
 
 fn is_homing(proxy: MemberId, mesh: &Mesh) -> bool {
-    mesh.members().get(proxy).is_some_and(|member| member.homing)
+    mesh.members()
+        .get(proxy)
+        .is_some_and(|member| member.homing)
 }
 
 /// Whether this proxy knows all that any proxy with a lease may know. One without a lease must have been told by

@@ -66,7 +66,10 @@ fn two_halves_agree_and_the_lower_address_stays_if_each_removes_the_other() {
     assert_eq!(rig.judge.moves(), 0);
 
     for proxy in BOTH {
-        rig.command(proxy, &format!("proxy remove --force {}", address(1 - proxy)));
+        rig.command(
+            proxy,
+            &format!("proxy remove --force {}", address(1 - proxy)),
+        );
     }
     rig.heal();
     higher.expect_end(PATIENCE);
