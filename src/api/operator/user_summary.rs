@@ -134,21 +134,31 @@ fn state(user: &str, places: &[Why], report: &RingReport) -> String {
             .iter()
             .filter_map(|place| place.current.as_deref().or(place.hashed.as_deref())),
     );
-    let unlisted = if report.serves_dovecot {
-        format!("{UNLISTED_SESSIONS}.")
-    } else {
-        format!("{user} has no session.")
-    };
     match (backends.as_slice(), next.as_slice()) {
         ([], []) => format!("{user} cannot log in: no backend is in service for the user."),
-        ([], [backend]) => {
-            format!("{unlisted} The next login goes to backend {backend}.")
-        }
-        ([], _) => format!("{unlisted} The backend of the next login depends on the user's tag."),
+        ([], next) => without_session(user, next, report),
         _ => format!(
             "{user} is logged in: {sessions} on backend {}.",
             backends.join(" and ")
         ),
+    }
+}
+
+/// Claims no more than the proxies have seen. `next`: the backend of the next login, under each tag.
+fn without_session(user: &str, next: &[&str], report: &RingReport) -> String {
+    let place = if report.unanswered.is_empty() {
+        ""
+    } else {
+        " at the proxies that have responded"
+    };
+    let next = match next {
+        [backend] => format!("The next login goes to backend {backend}."),
+        _ => "The backend of the next login depends on the user's tag.".to_owned(),
+    };
+    if report.serves_dovecot {
+        format!("Homing has no session of {user}{place}. {next} {UNLISTED_SESSIONS}.")
+    } else {
+        format!("{user} has no session{place}. {next}")
     }
 }
 

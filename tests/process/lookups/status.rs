@@ -64,6 +64,10 @@ fn no_text_denies_the_sessions_of_login_processes() {
     for (words, expected) in commands {
         let (status, said) = order(&homing.site, words);
         assert!(status == 0 && said.contains(expected), "{words:?}: {said}");
+        // That sentence is about Homing's own sessions.
+        let rest = said.strip_prefix("Homing has no session of ann. ");
+        assert_eq!(rest.is_some(), words[1..] == ["show", "ann"], "{said}");
+        let said = rest.unwrap_or(&said);
         assert!(
             !said.contains("no session") && !said.contains("0 sessions"),
             "{said}"
