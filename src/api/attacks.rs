@@ -15,13 +15,19 @@ pub struct ListAttacks {
     pub cursor: Option<String>,
     /// Most items; without it, all.
     pub limit: Option<usize>,
+    /// The newest items, in place of a part of the sorted list.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub newest: bool,
 }
 
 /// A part of the list of attacks.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Attacks {
-    /// The accounts under attack, sorted by name.
+    /// The accounts under attack, sorted by name; with `newest`, by their last wrong password.
     pub items: Vec<AttackRow>,
+    /// How many items all parts have together.
+    #[serde(default)]
+    pub total: usize,
     /// Where the next part begins, as `cursor`; null: this is the last one.
     pub next: Option<String>,
 }

@@ -21,13 +21,19 @@ pub struct ListSuspensions {
     pub cursor: Option<String>,
     /// Most items; without it, all.
     pub limit: Option<usize>,
+    /// The newest items, in place of a part of the sorted list.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub newest: bool,
 }
 
 /// A part of the list of suspensions.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Suspensions {
-    /// The suspensions, sorted by name.
+    /// The suspensions, sorted by name; with `newest`, by their beginning.
     pub items: Vec<Suspension>,
+    /// How many items all parts have together.
+    #[serde(default)]
+    pub total: usize,
     /// Where the next part begins, as `cursor`; null: this is the last one.
     pub next: Option<String>,
 }

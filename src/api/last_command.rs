@@ -8,7 +8,7 @@ use homing_wire::audit::AuditEntry;
 use homing_wire::identity::{BackendId, MemberId};
 
 /// Backends whose last command is remembered. A tier has some hundred; one with more forgets the oldest command.
-const KEPT_MAX: usize = 4096;
+pub(crate) const KEPT_MAX: usize = 4096;
 
 /// An operator's command at some proxy of the tier.
 #[derive(Clone, Debug, PartialEq, Eq)]

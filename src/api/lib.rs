@@ -27,6 +27,7 @@
 //! | [`rows`] | the rows of lists |
 //! | [`session_count`] | sessions that a command is about to end |
 //! | [`last_command`] | who changed a backend last |
+//! | [`disabled`] | who has disabled a backend, also before a restart |
 //! | [`move_rates`] | how fast the tier can move users |
 //! | [`plan`] | what a change of backends would move |
 //! | [`dump`] | the backends as a file, and the steps back to it |
@@ -45,6 +46,7 @@ pub mod answer_encoding;
 pub mod attacks;
 pub mod command_line;
 pub mod context;
+pub mod disabled;
 pub mod documents;
 pub mod dump;
 pub mod features;

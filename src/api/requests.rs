@@ -126,13 +126,13 @@ macro_rules! requests {
 
 // Requests of one step.
 requests! {
-    ListBans -> Bans: Get "/api/v1/bans" ? [LIMIT, CURSOR],
+    ListBans -> Bans: Get "/api/v1/bans" ? [LIMIT, CURSOR, NEWEST],
         "The networks that are banned in this ring.";
     AddBan -> Completed: Put "/api/v1/bans/{network}",
         "Bans an address or a network at all proxies of the ring, or changes the duration of a ban.";
     EndBan -> BanEnded: Delete "/api/v1/bans/{network}",
         "Ends a ban at all proxies of the ring.";
-    ListAttacks -> Attacks: Get "/api/v1/attacks" ? [USER, LIMIT, CURSOR],
+    ListAttacks -> Attacks: Get "/api/v1/attacks" ? [USER, LIMIT, CURSOR, NEWEST],
         "The accounts under a brute force attack, at any proxy of the ring.";
     Leave -> Completed: Post "/api/v1/leave",
         "Closes the mail listeners of this proxy. It stays in the ring.";
@@ -162,7 +162,7 @@ requests! {
         "Sessions of mail clients at all proxies of the ring. Names the proxies that have not responded within 3 s.";
     RingWhy -> RingReport: Get "/api/v1/ring/why" ? [USER, LOCAL],
         "The last failed logins at all proxies of the ring; with a user, also the user's sessions and deliveries.";
-    ListSuspensions -> Suspensions: Get "/api/v1/suspensions" ? [USER, LIMIT, CURSOR],
+    ListSuspensions -> Suspensions: Get "/api/v1/suspensions" ? [USER, LIMIT, CURSOR, NEWEST],
         "The users that are suspended.";
     ChangeSuspension -> Completed: Patch "/api/v1/suspensions/{user}",
         "Suspends or resumes a user, if the present reason is the expected one. Waits for no confirmation.";
@@ -314,6 +314,10 @@ const USER: (&str, &str) = (
     "Only those of this user, however the name was typed.",
 );
 const LOCAL: (&str, &str) = ("local", "true: ask only this proxy.");
+const NEWEST: (&str, &str) = (
+    "newest",
+    "true: only the newest items, the newest first, and without `next`.",
+);
 const BACKEND: (&str, &str) = ("backend", "Only those at the backend with this address.");
 const LIMIT_EACH: (&str, &str) = (
     "limit",
@@ -365,13 +369,19 @@ pub struct ListBans {
     pub cursor: Option<Network>,
     /// Most items; without it, all.
     pub limit: Option<usize>,
+    /// The newest items, in place of a part of the sorted list.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub newest: bool,
 }
 
 /// A part of the list of bans.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Bans {
-    /// The bans, sorted by network.
+    /// The bans, sorted by network; with `newest`, by their beginning.
     pub items: Vec<BanRow>,
+    /// How many items all parts have together.
+    #[serde(default)]
+    pub total: usize,
     /// Where the next part begins, as `cursor`; null: this is the last one.
     #[schemars(with = "Option<String>")]
     pub next: Option<Network>,

@@ -3,13 +3,16 @@
 use std::cmp::Reverse;
 
 use crate::DaemonHandles;
+use homing_api::disabled::Disabled;
 use homing_api::rows;
 use homing_api::tier::{CertificateRow, LoginTime, ProxyReport, ProxyState};
 use homing_certificates::watch::{CertificateInUse, Impact, Purpose};
+use homing_core::Wall;
 use homing_core::availability::Facts;
 use homing_os::clock;
 use homing_proxy::capacity::LimitUsage;
 use homing_settings::mail::serves_mail;
+use homing_wire::identity::BackendId;
 
 /// Failures, and deliveries, that a report has.
 const RECENT: usize = 20;
@@ -19,6 +22,7 @@ pub(super) fn make(daemon: &DaemonHandles) -> ProxyReport {
     let mail = &daemon.mail;
     let mut failures = Vec::from_iter(daemon.user_table.failures.lock().last().cloned());
     failures.sort_by_key(|kept| Reverse(kept.last));
+    let failures_kept = failures.len();
     failures.truncate(RECENT);
     let login_time = |(backend, took): (_, homing_core::times::Took)| LoginTime {
         backend,
@@ -31,6 +35,7 @@ pub(super) fn make(daemon: &DaemonHandles) -> ProxyReport {
         traffic: mail.traffic.report(&mail.registry.sessions, clock::mono()),
         login_times: mail.counts.times().into_iter().map(login_time).collect(),
         failures: rows::failures(&failures),
+        failures_kept,
         deliveries: mail
             .traffic
             .deliveries(&mail.registry.sessions, None, RECENT),
@@ -40,6 +45,7 @@ pub(super) fn make(daemon: &DaemonHandles) -> ProxyReport {
             .map(|(proxy, since)| (proxy.wire_form().to_string(), since.0))
             .collect(),
         drain_operators: commands.drains().collect(),
+        disabled: disabled(daemon),
         limit_warnings: mail
             .limit_usage()
             .iter()
@@ -48,6 +54,20 @@ pub(super) fn make(daemon: &DaemonHandles) -> ProxyReport {
         is_truncated: false,
     };
     report.fit()
+}
+
+fn disabled(daemon: &DaemonHandles) -> Vec<(BackendId, Disabled)> {
+    let (snapshot, behind) = (daemon.user_table.snapshot(), clock::behind());
+    let history = daemon.ring_history.lock();
+    let backends = snapshot.backends.iter().flatten();
+    let down = backends.filter(|backend| backend.shown.down);
+    down.filter_map(|backend| {
+        let stamp = backend.shown.last_updown_change;
+        let since = Wall(stamp.0.saturating_add_signed(behind));
+        let disabled = history.disabled().of(backend.id, since)?;
+        Some((backend.id, disabled.clone()))
+    })
+    .collect()
 }
 
 fn state(daemon: &DaemonHandles) -> ProxyState {

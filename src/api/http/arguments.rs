@@ -159,7 +159,7 @@ impl Arguments {
                 false => text.clone(),
             };
             let value = match field.as_str() {
-                "local" => self.flag(field)?.into(),
+                "local" | "newest" => self.flag(field)?.into(),
                 _ => Value::from(text),
             };
             if fields.insert(field.clone(), value).is_some() {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::events::{self, Events};
 use crate::command_line::command_line;
+use crate::disabled::DisabledBackends;
 use crate::last_command::{LastCommand, LastCommands};
 use homing_core::log_limit::LogLimit;
 use homing_core::ring::{Change, Event, Kick, Level};
@@ -71,6 +72,7 @@ pub struct RingRecord {
     /// The command lines that have their event, the most recently active last.
     invocations: VecDeque<Invocation>,
     last_commands: LastCommands,
+    disabled: DisabledBackends,
     unreachable: BTreeMap<MemberId, Mono>,
     limits: BTreeMap<&'static str, LogLimit>,
 }
@@ -134,6 +136,7 @@ impl RingRecord {
             self.events
                 .add_command(command.at, format!("{}: {line}", command.operator()));
         }
+        self.disabled.note(&command);
         self.last_commands.note(command);
     }
 
@@ -169,6 +172,16 @@ impl RingRecord {
     /// What operators have changed last.
     pub fn last_commands(&self) -> LastCommands {
         self.last_commands.clone()
+    }
+
+    /// Who has disabled which backend.
+    pub fn disabled(&self) -> &DisabledBackends {
+        &self.disabled
+    }
+
+    /// As [`DisabledBackends::inherit`].
+    pub fn inherit_disabled(&mut self, saved: DisabledBackends) {
+        self.disabled.inherit(saved);
     }
 
     /// Something happened in the ring.

@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::disabled::Disabled;
 use crate::ring_report::{MAX_ROW_BYTES, fitting};
 use homing_wire::admin::FailureRow;
 use homing_wire::identity::BackendId;
@@ -109,6 +110,8 @@ pub struct ProxyReport {
     pub login_times: Vec<LoginTime>,
     /// The proxy's last failed logins and deliveries.
     pub failures: Vec<FailureRow>,
+    /// How many failures the proxy remembers, of which `failures` has the newest.
+    pub failures_kept: usize,
     /// The proxy's last deliveries.
     pub deliveries: Vec<DeliveryRow>,
     /// The spellings of user names that it has seen.
@@ -117,6 +120,8 @@ pub struct ProxyReport {
     pub unreachable: Vec<(String, u64)>,
     /// Who has begun the drain of a backend.
     pub drain_operators: Vec<(BackendId, String)>,
+    /// Who has disabled the backends that are down.
+    pub disabled: Vec<(BackendId, Disabled)>,
     /// Each limit of its host that is nearly reached, as the rest of a sentence that begins with the proxy's name.
     pub limit_warnings: Vec<String>,
     /// Rows are missing, since an answer has no room for them.
@@ -129,12 +134,14 @@ impl ProxyReport {
         let backends = std::mem::take(&mut self.traffic.backends);
         let login_times = std::mem::take(&mut self.login_times);
         let drain_operators = std::mem::take(&mut self.drain_operators);
+        let disabled = std::mem::take(&mut self.disabled);
         let certificates = std::mem::take(&mut self.state.certificates);
         let fixed = serde_json::to_vec(&self).map_or(0, |json| json.len());
         let mut room = MAX_ROW_BYTES.saturating_sub(fixed);
         self.traffic.backends = self.fitting(backends, &mut room);
         self.login_times = self.fitting(login_times, &mut room);
         self.drain_operators = self.fitting(drain_operators, &mut room);
+        self.disabled = self.fitting(disabled, &mut room);
         self.state.certificates = self.fitting(certificates, &mut room);
         self
     }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::proxy_report::{ProxyReport, ProxyState};
 use super::stop::stop_obstacles;
+use crate::disabled::Disabled;
 use crate::ring_report::{NoAnswer, RingDelivery, RingFailure, Unanswered};
 use homing_core::availability::of_spellings;
 use homing_mail::penalty::network_text;
@@ -111,6 +112,9 @@ pub struct BackendSummary {
     pub login_p99_us: Option<u64>,
     /// Who has begun its last drain, if no other command has changed it since.
     pub drained_by: Option<String>,
+    /// Who has taken the backend down. Absent if it is up, or no proxy knows of such a command.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disabled: Option<Disabled>,
 }
 
 /// The traffic of one protocol at one backend.
@@ -149,7 +153,7 @@ pub struct TierReport {
     pub unanswered: Vec<SilentProxy>,
     /// The proxies whose responses had no room for all backends or certificates.
     pub truncated: Vec<String>,
-    /// The backends that have had traffic, or are being drained.
+    /// The backends that have had traffic, are being drained, or were disabled.
     pub backends: Vec<BackendSummary>,
     /// The heaviest users by bytes, sessions and logins. The one with the most bytes comes first.
     pub users: Vec<Consumer>,
@@ -157,6 +161,9 @@ pub struct TierReport {
     pub clients: Vec<Consumer>,
     /// The last failed logins and deliveries, the newest first.
     pub failures: Vec<RingFailure>,
+    /// How many failures the proxies remember, of which `failures` has the newest. Repetitions count as one.
+    #[serde(default)]
+    pub failures_total: usize,
     /// The last deliveries, the newest first.
     pub deliveries: Vec<RingDelivery>,
     /// What only the reports of several proxies together may show, and limits that a proxy has nearly reached.
@@ -231,6 +238,8 @@ impl TierReport {
             traffic.add(row, report.traffic.seconds);
             self.traffic.add(row, report.traffic.seconds);
         }
+        let kept = report.failures_kept.max(report.failures.len());
+        self.failures_total = self.failures_total.saturating_add(kept);
         let failures = report.failures.into_iter();
         self.failures.extend(failures.map(|row| RingFailure {
             proxy: proxy.clone(),
@@ -278,6 +287,7 @@ fn without_traffic(backend: &BackendId) -> BackendSummary {
         protocols: Vec::new(),
         login_p99_us: None,
         drained_by: None,
+        disabled: None,
     }
 }
 
@@ -310,6 +320,16 @@ fn join_backends<'r>(reports: impl Iterator<Item = &'r ProxyReport>) -> Vec<Back
                 .entry(*backend)
                 .or_insert_with_key(without_traffic)
                 .drained_by = Some(operator.clone());
+        }
+        for (backend, disabled) in &report.disabled {
+            let newest = &mut backends
+                .entry(*backend)
+                .or_insert_with_key(without_traffic)
+                .disabled;
+            // A proxy may have missed a command.
+            if newest.as_ref().is_none_or(|known| known.at < disabled.at) {
+                *newest = Some(disabled.clone());
+            }
         }
     }
     for ((backend, protocol), traffic) in protocols {

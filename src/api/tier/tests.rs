@@ -157,6 +157,21 @@ fn the_earliest_notice_says_since_when_a_proxy_is_unreachable() {
 }
 
 #[test]
+fn the_newest_command_says_who_has_disabled_a_backend() {
+    let backend = [10, 2, 0, 11].into();
+    let heard = |by: &str, at| {
+        let by = by.to_owned();
+        ProxyReport {
+            disabled: vec![(backend, crate::disabled::Disabled { by, at })],
+            ..proxy("serving", 0)
+        }
+    };
+    let reports = vec![heard("ann", 400), heard("bob", 500), heard("ann", 400)];
+    let disabled = tier(reports, &[]).backend(backend).disabled;
+    assert_eq!(disabled.expect("a command").by, "bob");
+}
+
+#[test]
 fn spellings_meet_across_proxies() {
     let [mut logins, mut deliveries] = [proxy("serving", 0), proxy("serving", 0)];
     logins.spellings.without_domain = Some("ann".to_owned());

@@ -14,7 +14,7 @@ const OVERDUE: Duration = Duration::from_secs(30);
 /// What the state thread has found, for `homing status`.
 #[derive(Debug, Default)]
 pub struct StateDisk {
-    faults: Mutex<[Option<StateFault>; 5]>,
+    faults: Mutex<[Option<StateFault>; 6]>,
     /// When the access began that is under way, and its `state_path`.
     under_way: Mutex<Option<(Mono, String)>>,
 }
@@ -26,6 +26,7 @@ pub(super) enum DiskAccess {
     WriteHomes,
     WriteState,
     WriteRules,
+    WriteDisabled,
     Check,
 }
 

@@ -10,6 +10,7 @@
 //! | `homes` | the file of the home records |
 //! | `appended` | appends to that file, and to the journal of the records |
 //! | `rules` | the file with the placement rules by which the proxy has served |
+//! | `disabled` | the file that says who has disabled which backend |
 //! | `votes` | the file with a named proxy's vote |
 //! | `disk` | whether the files can be written, for the status |
 
@@ -21,6 +22,7 @@ use homing_core::state::SavedUser;
 use homing_wire::identity::BackendId;
 
 mod appended;
+mod disabled;
 mod disk;
 mod homes;
 mod read;

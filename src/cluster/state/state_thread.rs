@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, bounded, unbounded};
 
+use super::disabled::DisabledFile;
 use super::disk::{DiskAccess, StateDisk};
 use super::homes::HomesFile;
 use super::records::RecordsFile;
@@ -16,6 +17,7 @@ use super::saver::{OnSaved, SaveError, StateSaver};
 use super::write::write;
 use crate::messages::health::{self, HealthHandle};
 use crate::messages::ring;
+use crate::ring_history::RingHistory;
 use homing_core::Mono;
 use homing_core::home_records::HomeRecords;
 use homing_core::log_limit::{LogLimit, left_out};
@@ -87,12 +89,14 @@ impl StateThread {
         ring: Arc<Mailbox<ring::Message>>,
         disk: &Arc<StateDisk>,
         saver: &StateSaver,
+        history: &Arc<RingHistory>,
     ) -> Option<StateThread> {
         let setup = setup?;
         let (mailbox, messages) = unbounded();
         let counts = Arc::new(Counts::default());
         let writer = Writer {
             records_file: RecordsFile::new(&setup.store),
+            disabled_file: DisabledFile::new(&setup.store, history),
             setup,
             user_table: Arc::clone(user_table),
             health: Arc::clone(health),
@@ -165,12 +169,14 @@ struct Writer {
     ring: Arc<Mailbox<ring::Message>>,
     records_file: RecordsFile,
     homes_file: HomesFile,
+    disabled_file: DisabledFile,
     /// The placement rules that this process has written.
     saved_rules: Option<Arc<[PlacementRule]>>,
 }
 
 impl Writer {
     fn serve(mut self, messages: &Receiver<Message>) {
+        self.disabled_file.load();
         let mut due = self.next();
         loop {
             if self.has_disk_recovered() {
@@ -232,7 +238,10 @@ impl Writer {
         disk.watch(&store, clock::mono(), || {
             let has_homes = self.save_homes(&snapshot.home_records);
             let has_records = self.save_other_records(&snapshot.records, again);
-            self.save_rules(snapshot.served_rules.as_ref()) && has_records && has_homes
+            let saved = self.disabled_file.save().map(|()| None);
+            let has_disabled = self.report(DiskAccess::WriteDisabled, ".disabled", saved);
+            let has_rules = self.save_rules(snapshot.served_rules.as_ref());
+            has_rules && has_records && has_homes && has_disabled
         })
     }
 

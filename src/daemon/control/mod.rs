@@ -305,6 +305,7 @@ pub fn run(control: Control) -> Result<(), ControlError> {
         ring.mailbox(),
         &handles.state_disk,
         &handles.state_saver,
+        &handles.ring_history,
     );
     let tasks = Tasks::new(threads::cpu_of_ring())?;
     let shared = Shared {

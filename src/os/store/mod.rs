@@ -48,6 +48,8 @@ impl FileKind {
     pub const HOMES_STAMP: FileKind = FileKind::new("homes-stamp", 0o600);
     /// The placement rules by which the proxy has last served.
     pub const RULES: FileKind = FileKind::new("rules", 0o600);
+    /// Who has disabled which backend.
+    pub const DISABLED: FileKind = FileKind::new("disabled", 0o600);
     /// A named proxy's vote, and the process that holds it.
     pub const VOTES: FileKind = FileKind::new("votes", 0o600);
     /// Locked by each process that uses the votes. Never replaced, so that its identity tells them from a copy.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Handlers, page};
+use super::{Handlers, newest, page};
 use homing_api::attacks::{AttackRow, Attacks, ListAttacks};
 use homing_api::documents::lossy;
 use homing_api::outcome::Outcome;
@@ -40,10 +40,16 @@ impl Handle<ListAttacks> for Handlers<'_> {
                 .map(attack_row),
         );
         rows.retain(|row| only.as_ref().is_none_or(|user| *user == row.user));
+        let total = rows.len();
         rows.retain(|row| Some(&row.user) > request.cursor.as_ref());
         rows.sort_by(|one, other| one.user.cmp(&other.user));
-        let (items, next) = page(rows.into_iter(), request.limit, |row| row.user.clone());
-        Ok(Outcome::Reply(Attacks { items, next }))
+        let (rows, limit) = (rows.into_iter(), request.limit);
+        let (items, next) = if request.newest {
+            (newest(rows, limit, |row| row.last), None)
+        } else {
+            page(rows, limit, |row| row.user.clone())
+        };
+        Ok(Outcome::Reply(Attacks { items, total, next }))
     }
 }
 
@@ -52,6 +58,7 @@ impl Handle<ListBans> for Handlers<'_> {
         let snapshot = self.daemon.user_table.snapshot();
         let now = clock::real();
         let all = bans::list(&snapshot.records, now).into_iter();
+        let total = all.len();
         let rows = all.map(|(network, ban)| BanRow {
             network: Network(network),
             since: ban.since,
@@ -60,8 +67,12 @@ impl Handle<ListBans> for Handlers<'_> {
             by: ban.by,
         });
         let rest = rows.filter(|ban| Some(ban.network) > request.cursor);
-        let (items, next) = page(rest, request.limit, |ban| ban.network);
-        Ok(Outcome::Reply(Bans { items, next }))
+        let (items, next) = if request.newest {
+            (newest(rest, request.limit, |ban| ban.since), None)
+        } else {
+            page(rest, request.limit, |ban| ban.network)
+        };
+        Ok(Outcome::Reply(Bans { items, total, next }))
     }
 }
 

@@ -54,6 +54,18 @@ fn page<Row, Cursor>(
     (items, next)
 }
 
+/// The `limit` rows with the latest `time`, the newest first.
+fn newest<Row, Time: Ord>(
+    rows: impl Iterator<Item = Row>,
+    limit: Option<usize>,
+    time: impl Fn(&Row) -> Time,
+) -> Vec<Row> {
+    let mut rows = Vec::from_iter(rows);
+    rows.sort_by_key(|row| std::cmp::Reverse(time(row)));
+    rows.truncate(limit.unwrap_or(usize::MAX));
+    rows
+}
+
 /// Where a part of a list begins whose cursor is a number.
 fn position(cursor: Option<&str>) -> Result<usize, ApiError> {
     let invalid = |_| ApiError::Invalid("the cursor is not that of this list".to_owned());

@@ -1,6 +1,6 @@
 //! The list of suspensions, and their changes.
 
-use super::{Handlers, page};
+use super::{Handlers, newest, page};
 use homing_api::documents::lossy;
 use homing_api::homes::{ChangeSuspension, ListSuspensions, MAX_WHY, Suspension, Suspensions};
 use homing_api::outcome::Outcome;
@@ -15,18 +15,29 @@ impl Handle<ListSuspensions> for Handlers<'_> {
     fn handle(&self, request: ListSuspensions) -> Handled<Suspensions> {
         let snapshot = self.daemon.user_table.snapshot();
         let only = request.user.map(|user| self.setup.mailbox(&user));
-        let cursor = request.cursor;
-        let is_wanted = |mailbox: &[u8]| {
-            only.as_ref().is_none_or(|user| user.as_bytes() == mailbox)
-                && cursor.as_ref().is_none_or(|last| last.as_bytes() < mailbox)
+        let wanted = || {
+            let all = snapshot.records.all(RecordKind::Suspension);
+            all.filter(|(mailbox, _)| only.as_ref().is_none_or(|user| user.as_bytes() == *mailbox))
         };
-        let rows = snapshot
-            .records
-            .all(RecordKind::Suspension)
-            .filter(|(mailbox, _)| is_wanted(mailbox))
+        let (cursor, limit) = (request.cursor.as_ref(), request.limit);
+        let rest =
+            wanted().filter(|(mailbox, _)| cursor.is_none_or(|last| last.as_bytes() < *mailbox));
+        let (records, next) = if request.newest {
+            (
+                newest(rest, limit, |(_, record)| (record.since, record.stamp)),
+                None,
+            )
+        } else {
+            page(rest, limit, |(mailbox, _)| lossy(mailbox))
+        };
+        let rows = records
+            .into_iter()
             .map(|(mailbox, record)| suspension_row(mailbox, record));
-        let (items, next) = page(rows, request.limit, |row| row.user.clone());
-        Ok(Outcome::Reply(Suspensions { items, next }))
+        Ok(Outcome::Reply(Suspensions {
+            items: rows.collect(),
+            total: wanted().count(),
+            next,
+        }))
     }
 }
 

@@ -118,6 +118,10 @@ impl BackendDetails<'_> {
                 format!("{} {}: {}", output::time(row.at), row.user, row.detail),
             ));
         }
+        if let Some(disabled) = &self.row.disabled {
+            let text = format!("{} by {}", output::time(disabled.at), disabled.by);
+            facts.push(("disabled", safe(&text)));
+        }
         facts.extend(self.row.drain_text().map(|text| ("drain", text)));
         if !backend.tag.is_empty() {
             facts.push(("tag", backend.tag.clone()));

@@ -8,6 +8,7 @@ use crate::operator::connection::client::Client;
 use crate::operator::display::output::{self, Table, safe};
 use crate::operator::failure::{Failure, Outcome};
 use crate::operator::{Done, connect};
+use homing_api::disabled::Disabled;
 use homing_api::documents::{Backend, Drain};
 use homing_api::shares::Shares;
 use homing_api::tier::{ProtocolSummary, TierReport, TrafficSummary};
@@ -36,6 +37,8 @@ pub(super) struct BackendRow {
     drain: Option<Drain>,
     /// Who has begun the drain.
     drained_by: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub disabled: Option<Disabled>,
     pub traffic: TrafficSummary,
     protocols: Vec<ProtocolSummary>,
     /// The backend may have sessions of Dovecot's login processes, which `traffic` lacks.
@@ -69,6 +72,7 @@ impl BackendRow {
                     ..Backend::of(backend, &shares)
                 },
                 drained_by: summary.drained_by.filter(|_| drain.is_some()),
+                disabled: summary.disabled.filter(|_| backend.down),
                 drain,
                 traffic: summary.traffic,
                 protocols: summary.protocols,
