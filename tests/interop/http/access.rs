@@ -3,14 +3,13 @@
 use serde_json::{Value, json};
 
 use crate::interop::http::browser::Browser;
-use crate::interop::http::page::{DESK, PHONE, answers_first, open};
+use crate::interop::http::page::{DESK, ESCAPE, PHONE, answers_first, open};
 use crate::interop::http::stage::{READ, Stage};
 use homing_kit::e2e::{PATIENCE, wait_until};
 
 /// Keys of the WebDriver protocol.
 const ENTER: &str = "\u{e007}";
 const CONTROL: &str = "\u{e009}";
-const ESCAPE: &str = "\u{e00c}";
 
 /// Texts that stand out from their ground by less than WCAG AA asks for, 4.5 to 1.
 const FAINT: &str = r#"

@@ -10,6 +10,7 @@
 //! | `live` | moves those metrics in a ring that stay at zero while all is well |
 //! | `metrics` | gives metrics, the dashboard's queries and alert rules to promtool. `alerts/` has a tier that is well, and for each alert the trouble that sets it off |
 //! | `page` | clicks through the dashboard in chromium, and fails when its console complains |
+//! | `present` | a support agent and an operator in chromium, while users, backends and the proxy change |
 //! | `proxies` | all views of proxies without Dovecot: figures under IMAP load, the first line after each fault, `/readyz` |
 //! | `on_call` | the questions of an administrator on call, at three proxies before real Dovecots: by a command, and in chromium |
 //! | `verdict` | outages of a real tier: each view of the verdict agrees with clients that count their own failures |
@@ -30,6 +31,7 @@ mod metrics;
 mod on_call;
 mod orders;
 mod page;
+mod present;
 mod proxies;
 mod release;
 mod requests;

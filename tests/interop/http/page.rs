@@ -7,7 +7,9 @@ use crate::interop::http::stage::{ADMIN, READ, Stage, WRONG, imap_backends};
 use homing_kit::e2e::{PATIENCE, StubAuth, wait_until};
 
 /// By how many pixels the page is wider than the window.
-const EXCESS_WIDTH: &str = "return document.documentElement.scrollWidth - innerWidth";
+pub const EXCESS_WIDTH: &str = "return document.documentElement.scrollWidth - innerWidth";
+/// A key of the WebDriver protocol.
+pub const ESCAPE: &str = "\u{e00c}";
 pub const DESK: (u32, u32) = (1280, 900);
 /// What a browser leaves of a screen of 1366×768.
 const LAPTOP: (u32, u32) = (1366, 650);
@@ -158,8 +160,8 @@ fn a_late_answer_does_not_hide_that_a_token_is_needed() {
 }
 
 #[test]
-fn a_user_is_searched_and_names_are_never_markup() {
-    let stage = Stage::start();
+fn names_are_never_markup_and_no_data_outlasts_the_token() {
+    let mut stage = Stage::start();
     stage.log_in(5);
     let browser = open(&stage, READ);
     browser.wait_text("#state", "serving alone");
@@ -182,6 +184,35 @@ fn a_user_is_searched_and_names_are_never_markup() {
         0
     );
     no_complaints(&browser);
+
+    browser.click("#leave");
+    shows_only_the_door(&browser);
+    browser.type_into("#token", &format!("“{READ}”"));
+    browser.click("#door-form button");
+    browser.wait_text("#door-fault", "Wrong token: it has curly quotes");
+    assert_eq!(browser.script("return sessionStorage.length"), 0);
+    browser.type_into("#token", READ);
+    browser.click("#door-form button");
+    browser.wait_text("#backends", "<b>bold</b>");
+
+    stage.director.stop();
+    browser.click("#leave");
+    for _ in 0..2 {
+        browser.type_into("#token", ESCAPE);
+        shows_only_the_door(&browser);
+    }
+}
+
+/// The page asks for a token, and has no data even in its hidden parts.
+#[track_caller]
+fn shows_only_the_door(browser: &Browser) {
+    browser.wait_text("#door-title", "Token");
+    assert_eq!(browser.text("#state"), "token needed");
+    assert_eq!(browser.text("main"), "");
+    let page = browser.script("return document.body.outerHTML").to_string();
+    for data in ["127.61.0.", "example.org", "bold", ">yes"] {
+        assert!(!page.contains(data), "{data} in {page}");
+    }
 }
 
 #[test]

@@ -4,9 +4,7 @@
 function showEvents(happened) {
   if (happened.last < lastEvent) {
     // The proxy has been started again.
-    lastEvent = 0;
-    byId("events").replaceChildren();
-    return;
+    return forgetHistory();
   }
   if (!happened.items.length) return;
   if (!lastEvent) byId("events").replaceChildren();
@@ -25,7 +23,11 @@ function showEvents(happened) {
     line.dataset.first = event.first;
     byId("events").prepend(line);
   }
-  while (byId("events").childElementCount > EVENTS_MAX) byId("events").lastElementChild.remove();
+  if (byId("events").childElementCount <= EVENTS_MAX) return;
+  const newest = [...byId("events").querySelectorAll("[data-first]")];
+  for (const line of byId("events").querySelectorAll(":scope > :not([data-first])")) line.remove();
+  for (const line of newest.slice(EVENTS_MAX)) line.remove();
+  byId("events").append(...lastLine(`The newest ${EVENTS_MAX}. \`homing events\` has more.`));
 }
 
 const hasFailedOver = (item) => ["active-standby", "inactive-primary"].includes(item.role);
@@ -46,8 +48,11 @@ function showBackends(list, drains) {
   known = { backends, drains };
   const isWhole = byId("backends-all").getAttribute("aria-expanded") === "true";
   const problems = backends.filter(isProblem).length;
-  const shown = isWhole ? backends : backends.slice(0, BACKENDS_AT_FIRST);
+  // The row with the keyboard stays, and so does the row to which the keyboard returns from the commands.
+  const inUse = byId("commands").open ? byId("commands").dataset.backend : focusedKey("backends");
+  const shown = backends.filter((item, at) => isWhole || at < BACKENDS_AT_FIRST || item.address === inUse);
   settle(byId("backends"), ...shown.map(backendRow));
+  if (byId("commands").open) showCommands();
   const verb = problems === 1 ? "needs" : "need";
   say("backends-problems", problems ? `· ${number(problems)} of ${number(backends.length)} ${verb} attention` : "");
   byId("backends-all").hidden = backends.length <= BACKENDS_AT_FIRST;
@@ -63,10 +68,25 @@ byId("backends-all").addEventListener("click", (event) => {
   look();
 });
 
-const drainOf = (item) => known.drains.find((it) => it.address === item.address);
+// A backend that is down keeps its drain, but that is no longer its state.
+const drainOf = (item) => (item.state === "up" ? known.drains.find((it) => it.address === item.address) : undefined);
+
+// The states of a drain in an operator's words, with the reason where users leave slowly or not at all.
+const DRAIN_STATES = {
+  draining: { state: "draining" },
+  full: { state: "draining", why: "slowed by the limit on parallel moves" },
+  ending: { state: "draining", why: "the last sessions are ending" },
+  done: { state: "drained" },
+  unsynced: { state: "drain paused", why: "the ring is not synced" },
+  nowhere: { state: "drain paused", why: "no other backend can take its users" },
+  waiting: { state: "drain paused", why: "the proxy that runs the drain does not respond" },
+};
+
+// The report of the tier, unless it is old. Rows of backends must not mix it with present figures.
+const presentTier = () => (isOld("tier") ? null : tier);
 
 // What all proxies say of a backend.
-const summaryOf = (item) => tier?.backends.find((it) => it.backend === item.address);
+const summaryOf = (item) => presentTier()?.backends.find((it) => it.backend === item.address);
 
 // How many users have left, until when the rest will, and who has begun the drain.
 function progressOf(drain) {
@@ -74,9 +94,18 @@ function progressOf(drain) {
   const ends = Date.now() / 1000 + drain.users_left / drain.rate;
   const parts = [`${number(drain.users_moved)} of ${number(drain.users_moved + drain.users_left)} moved`];
   if (drain.state === "draining") parts.push(`${number(drain.rate)} a second, until about ${clock(ends)}`);
+  if (DRAIN_STATES[drain.state].why) parts.push(DRAIN_STATES[drain.state].why);
   const operator = summaryOf(drain)?.drained_by;
   if (operator) parts.push(`by ${operator}`);
   return smallPrint(parts.join(", "));
+}
+
+// Who has taken a backend down, and when.
+function downBy(item) {
+  if (item.state === "up") return "";
+  const disabled = item.health?.set_by === "health" ? null : summaryOf(item)?.disabled;
+  if (disabled) return smallPrint(`disabled by ${disabled.by}, ${clock(disabled.at)}`);
+  return item.state_changed ? smallPrint(`since ${clock(item.state_changed)}`) : "";
 }
 
 // What a backend is in a tag with a standby.
@@ -89,7 +118,7 @@ const FAILING_CHECKS = { answer: "at_risk", label: "checks fail" };
 
 function backendRow(item) {
   const drain = drainOf(item);
-  const state = drain ? (drain.state === "draining" ? "draining" : `drain: ${drain.state}`) : item.state;
+  const state = drain ? DRAIN_STATES[drain.state].state : item.state;
   const kind = drain ? "warn" : item.state === "up" ? "good" : "bad";
   // A phone has no room for the column of the checks.
   const condition = item.condition ?? (kind === "good" && item.health?.state === "down" ? FAILING_CHECKS : null);
@@ -99,15 +128,14 @@ function backendRow(item) {
   const row = element("tr", { className: failsUsers(condition) || item.state !== "up" ? "broken" : "" },
     element("td", {}, item.address, locatorOf(item)),
     element("td", { className: "tag", textContent: item.tag || "–" }),
-    element("td", {}, ...statePills(kind, state, condition), affected, roleOf(item), progressOf(drain)),
+    element("td", {}, ...statePills(kind, state, condition), affected, roleOf(item), downBy(item), progressOf(drain)),
     element("td", { className: "health" }, ...healthOf(item.health), loginTook(item)),
     element("td", { className: "number", textContent: number(item.vhosts) }),
     element("td", { className: "number", textContent: number(item.users) }),
-    ...trafficCells(tier && (summaryOf(item)?.traffic ?? NO_TRAFFIC)),
+    ...trafficCells(presentTier() && (summaryOf(item)?.traffic ?? NO_TRAFFIC)),
     element("td", { className: "balance" }, ...balanceOf(item)),
     element("td", { className: "number" }, more));
-  row.dataset.key = item.address;
-  return row;
+  return keyed(item.address, row);
 }
 
 // Users against what the weight gives the backend: in words, and as a bar to the left or right of a line.
@@ -192,20 +220,27 @@ function commandsFor(item, drain) {
   ];
 }
 
-byId("backends").addEventListener("click", (event) => {
-  const row = event.target.closest("button")?.closest("tr");
-  const item = known.backends.find((it) => it.address === row?.dataset.key);
-  if (!item) return;
+// The commands follow the backend's state while their dialog is open.
+function showCommands() {
+  const item = known.backends.find((it) => it.address === byId("commands").dataset.backend);
+  if (!item) return byId("commands").close();
   say("commands-title", `Backend ${item.address}`);
-  say("copied", "");
   const commands = commandsFor(item, drainOf(item));
   if (item.condition) commands.unshift([`homing backend show ${item.address}`, "shows its fault, and its last failures"]);
-  byId("commands-list").replaceChildren(...commands.map(([command, what]) => {
+  settle(byId("commands-list"), ...commands.map(([command, what]) => {
     const copy = element("button", { type: "button", textContent: "Copy" });
     copy.setAttribute("aria-label", `Copy ${command}`);
-    return element("li", {}, element("code", { textContent: command }), copy,
-      element("span", { className: "quiet", textContent: what }));
+    return keyed(command, element("li", {}, element("code", { textContent: command }), copy,
+      element("span", { className: "quiet", textContent: what })));
   }));
+}
+
+byId("backends").addEventListener("click", (event) => {
+  const row = event.target.closest("button")?.closest("tr");
+  if (!row) return;
+  byId("commands").dataset.backend = row.dataset.key;
+  say("copied", "");
+  showCommands();
   byId("commands").showModal();
 });
 
@@ -225,7 +260,9 @@ byId("commands-list").addEventListener("click", async (event) => {
 // ---- the start: everything above is there
 
 document.addEventListener("visibilitychange", () => {
+  showAges();
   if (document.hidden) clearTimeout(timer);
   else look();
 });
+setInterval(showAges, PAUSE_MS);
 look();

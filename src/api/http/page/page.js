@@ -6,6 +6,12 @@
 const PAUSE_MS = 1000;
 // A proxy that hangs takes connections and never answers.
 const ANSWER_MS = 3000;
+// A question to all proxies waits up to 3 s for a silent one.
+const TIER_ANSWER_MS = 8000;
+// An answer of this age is old even if no question has failed, as in a tab that was hidden.
+const FRESH_MS = 10000;
+// What `http_tokens` may hold, also in straight quotes. A browser cannot even send most other characters.
+const TOKEN_FORM = /^[!-~]{1,258}$/;
 const SAMPLES_MAX = 150;
 const EVENTS_MAX = 100;
 // Backends that are shown before somebody asks for all; those with problems are the first.
@@ -17,6 +23,8 @@ const samples = [];
 let bands = [];
 let lastSample = 0;
 let lastEvent = 0;
+// When the proxy's process began, of which the samples and events are.
+let started = 0;
 let timer = 0;
 // What the table of backends is made of.
 let known = { backends: [], drains: [] };
@@ -32,22 +40,42 @@ class Refused extends Error {
   }
 }
 
+// The proxy has not responded, or not in time.
+class Silent extends Error {}
+
 // The token was changed or forgotten while the answer was on its way. It must not draw over the door, or open it.
 class Outdated extends Error {}
 
-async function ask(path, signal) {
-  const headers = {};
+async function ask(path, patience = TIER_ANSWER_MS) {
   const token = sessionStorage.getItem("token");
-  if (token) headers.Authorization = `Bearer ${token}`;
   try {
-    const answer = await fetch(path, { headers, cache: "no-store", signal });
-    const document = await answer.json();
-    if (!answer.ok) throw new Refused(answer.status, document.detail);
+    const document = await fetchDocument(path, token, patience);
     if (token === sessionStorage.getItem("token")) return document;
   } catch (error) {
     if (token === sessionStorage.getItem("token")) throw error;
   }
   throw new Outdated();
+}
+
+async function fetchDocument(path, token, patience) {
+  if (token && !TOKEN_FORM.test(token)) {
+    throw new Refused(401, "it has curly quotes, blanks or other characters that no token has, or is too long");
+  }
+  const headers = token ? { Authorization: `Bearer ${token}` } : {};
+  const silent = () => Promise.reject(new Silent("this proxy does not respond"));
+  const answer = await fetch(path, { headers, cache: "no-store", signal: AbortSignal.timeout(patience) }).catch(silent);
+  const text = await answer.text().catch(silent);
+  if (answer.ok) return JSON.parse(text);
+  // A reverse proxy has error pages of its own.
+  const isProblem = answer.headers.get("Content-Type")?.startsWith("application/problem+json");
+  throw new Refused(answer.status, isProblem ? JSON.parse(text).detail : `the response has HTTP status ${answer.status}`);
+}
+
+// Why a question has no answer, for an operator. A script's own error goes to the console.
+function wordsOf(error) {
+  if (error instanceof Refused || error instanceof Silent) return error.message;
+  console.error(error);
+  return "the dashboard cannot read the response: reload the page";
 }
 
 // All items of a list that comes in parts.
@@ -64,17 +92,22 @@ async function askAll(path, limit = 1000) {
 
 async function look(isAgain = false) {
   clearTimeout(timer);
+  if (isLocked) return;
+  byId("leave").hidden = !sessionStorage.getItem("token");
   try {
-    const status = await ask("/api/v1/status", AbortSignal.timeout(ANSWER_MS));
+    const status = await ask("/api/v1/status", ANSWER_MS);
     showLogins(status.logins);
+    renewed("status");
     drawVerdict();
+    renewSearch();
     hasDrawn = !drawing && !(isAgain && hasDrawn);
     if (hasDrawn) draw(status);
   } catch (error) {
-    if (error instanceof Outdated) return;
-    if (error.status === 401) return openDoor(sessionStorage.getItem("token") ? error.message : "");
-    showSilence(complain(error));
+    // What has happened meanwhile is unknown, also when the proxy responds again.
+    verdict = null;
+    failed("status", error);
   }
+  clearTimeout(timer);
   if (!document.hidden) timer = setTimeout(look, PAUSE_MS, true);
 }
 
@@ -83,6 +116,8 @@ async function draw(status) {
   drawing = true;
   try {
     drawTier();
+    if (status.started !== started) forgetHistory();
+    started = status.started;
     const [live, events, backends, ring, drains] = await Promise.all([
       ask(`/api/v1/live?after=${lastSample}`),
       ask(`/api/v1/events?after=${lastEvent}`),
@@ -90,29 +125,100 @@ async function draw(status) {
       askAll("/api/v1/ring"),
       askAll("/api/v1/drains"),
     ]);
-    byId("leave").hidden = !sessionStorage.getItem("token");
     showStatus(status, backends.items);
     showRing(ring, status);
     showLive(live);
     showEvents(events);
     showBackends(backends, drains);
+    renewed("proxy");
   } catch (error) {
-    // The next look opens the door.
-    if (error.status !== 401 && !(error instanceof Outdated)) complain(error);
+    failed("proxy", error);
   }
   drawing = false;
 }
 
-function complain(error) {
-  const why = error.status ? error.message : "this proxy does not respond";
-  pill("bad", why);
-  return why;
+// Another process numbers its events afresh, and has no samples of the time before its start.
+function forgetHistory() {
+  [samples.length, lastSample, lastEvent] = [0, 0, 0];
+  blank("events", "rate", "rate-top", "live-span", "latency");
+  byId("rate").setAttribute("aria-label", BLANKS.get("rate").getAttribute("aria-label"));
+  drawHeat();
+}
+
+// ---- the age of answers
+
+// For `status`, `verdict`, `proxy` (this one's lists) and `tier`: the time of the last answer, and why the question
+// after it has failed. A part of the page names its sources in `data-from`.
+let sources = {};
+
+const hasAged = (source) => Boolean(source?.fault) || Date.now() - source?.at > FRESH_MS;
+const isOld = (name) => hasAged(sources[name]);
+const whyOld = (name) => sources[name]?.fault ?? "waiting for this proxy";
+
+function renewed(name) {
+  sources[name] = { at: Date.now() };
+  showAges();
+}
+
+function failed(name, error) {
+  if (needsToken(error)) return;
+  sources[name] = { at: sources[name]?.at, fault: wordsOf(error) };
+  showAges();
+}
+
+// Greys out each answer that is not a present one, and says of which time it is.
+function showAges() {
+  if (isLocked || !sources.status) return;
+  byId("main").hidden = false;
+  byId("main").className = isOld("status") ? "old" : "";
+  for (const part of document.querySelectorAll("[data-from]")) {
+    part.classList.toggle("stale", !isOld("status") && part.dataset.from.split(" ").some(isOld));
+  }
+  const timeOf = (name, figures) => (sources[name].at ? `; ${figures} are of ${clock(sources[name].at / 1000)}` : "");
+  const gaps = [["proxy", "backends and events"], ["tier", "figures of the tier"]]
+    .filter(([name]) => isOld(name) && !isOld("status"))
+    .map(([name, what]) => `No present ${what}: ${whyOld(name)}${timeOf(name, "those in grey")}.`);
+  say("gaps", gaps.join(" "));
+  const silent = ["status", "proxy"].find(isOld);
+  if (silent) pill(sources[silent].fault ? "bad" : "warn", whyOld(silent));
+  if (isOld("status")) showNoVerdict(whyOld("status") + timeOf("status", "the figures below"));
+  else if (isOld("verdict")) showNoVerdict(`no verdict: ${whyOld("verdict")}`);
+  else if (verdict) showVerdict();
+  else showAnswer({ kind: "", text: "…" }, "", []);
+  showSearchState();
 }
 
 // ---- the token
 
+// The page asks for a token, and asks the proxy nothing.
+let isLocked = false;
+// The places that answers fill, each with its content before the first one.
+const BLANKS = new Map([...document.querySelectorAll("[id]:not(select, :has([id]))")]
+  .map((place) => [place.id, place.cloneNode(true)]));
+
+function blank(...ids) {
+  for (const id of ids) byId(id).replaceChildren(...BLANKS.get(id).cloneNode(true).childNodes);
+}
+
+// Whether an error is about the token, and so has no other words. Opens the door if the token is missing or wrong.
+function needsToken(error) {
+  if (error.status === 401 && !isLocked) openDoor(sessionStorage.getItem("token") ? `Wrong token: ${error.message}.` : "");
+  return error.status === 401 || error instanceof Outdated;
+}
+
+// Removes the token, and all that it has given access to.
 function openDoor(fault) {
   sessionStorage.removeItem("token");
+  isLocked = true;
+  [sources, verdict, tier, searched, ownReasons, known] = [{}, null, null, null, [], { backends: [], drains: [] }];
+  forgetHistory();
+  blank(...BLANKS.keys());
+  byId("user").value = "";
+  byId("main").hidden = true;
+  byId("leave").hidden = true;
+  byId("commands").close();
+  delete byId("commands").dataset.backend;
+  document.title = "Homing";
   pill("warn", "token needed");
   say("door-fault", fault);
   if (!byId("door").open) byId("door").showModal();
@@ -122,15 +228,15 @@ byId("door-form").addEventListener("submit", (event) => {
   event.preventDefault();
   sessionStorage.setItem("token", byId("token").value.trim());
   byId("token").value = "";
+  isLocked = false;
+  pill("warn", "connecting");
   byId("door").close();
   look();
 });
 byId("door").addEventListener("cancel", (event) => event.preventDefault());
-byId("leave").addEventListener("click", () => {
-  clearTimeout(timer);
-  byId("leave").hidden = true;
-  openDoor("");
-});
+// A browser closes any dialog at the second Escape.
+byId("door").addEventListener("close", () => isLocked && !byId("door").open && byId("door").showModal());
+byId("leave").addEventListener("click", () => openDoor(""));
 
 // ---- making elements
 
@@ -154,29 +260,48 @@ function say(id, text) {
   if (place.textContent !== String(text)) place.textContent = text;
 }
 
-// Makes the children of a place what is wanted. What is there already stays, selected or with the keyboard in it.
-// Children with a key are known by it, others by their number.
-function settle(place, ...wanted) {
-  const keyOf = (child, at) => child.dataset?.key ?? at;
-  const own = new Map([...place.childNodes].map((child, at) => [keyOf(child, at), child]));
-  let next = place.firstChild;
-  wanted.forEach((fresh, at) => {
-    const known = own.get(keyOf(fresh, at));
-    const kept = known?.nodeName === fresh.nodeName ? known : null;
-    if (kept && next !== kept && next?.nextSibling === kept) {
-      // This one has left its place, and comes again further down. So the others stay where they are.
-      next.remove();
-      next = kept;
-    }
-    if (kept && next === kept) next = kept.nextSibling;
-    else place.insertBefore(kept || fresh, next);
-    if (kept) become(kept, fresh);
+// A row that `settle` knows by this key, wherever it moves.
+function keyed(key, row) {
+  row.dataset.key = key;
+  return row;
+}
+
+// The key of the row of a list that has the keyboard.
+const focusedKey = (id) => document.activeElement?.closest(`#${id} > [data-key]`)?.dataset.key;
+
+// Pairs of a name and a node. Nodes with the same key, or with none, are told apart by their order.
+function named(nodes) {
+  const counts = new Map();
+  return nodes.map((node) => {
+    const key = node.dataset?.key ?? "";
+    counts.set(key, (counts.get(key) ?? 0) + 1);
+    return [`${counts.get(key)} ${key}`, node];
   });
-  while (next) {
-    const left = next;
-    next = next.nextSibling;
-    left.remove();
+}
+
+// Makes the children of a place what is wanted. What is there already stays, selected or with the keyboard in it.
+function settle(place, ...wanted) {
+  const focused = document.activeElement;
+  const hadFocus = place.contains(focused);
+  const own = new Map(named([...place.childNodes]));
+  const children = named(wanted).map(([name, fresh]) => {
+    const kept = own.get(name);
+    if (kept?.nodeName !== fresh.nodeName) return fresh;
+    own.delete(name);
+    become(kept, fresh);
+    return kept;
+  });
+  for (const gone of own.values()) gone.remove();
+  // A node that is moved loses the keyboard and the selection, so the others move around this one.
+  const holder = (node) => children.find((child) => child.contains(node));
+  const fixed = holder(focused) ?? holder(getSelection().anchorNode);
+  let next = place.firstChild;
+  for (const child of children) {
+    if (child === next || child === fixed) next = child.nextSibling;
+    else place.insertBefore(child, next);
   }
+  // The keyboard of a row that has gone goes to the list, and never to another row.
+  if (hadFocus && !focused.isConnected) place.closest("[tabindex]")?.focus({ preventScroll: true });
 }
 
 function become(own, fresh) {
@@ -192,8 +317,16 @@ function become(own, fresh) {
 
 const number = (value) => Math.round(value).toLocaleString("en");
 const rate = (value) => (value > 0 && value < 10 ? value.toFixed(value < 1 ? 2 : 1) : number(value));
-const clock = (seconds) => new Date(seconds * 1000).toLocaleTimeString("en-GB");
 const two = (value) => String(Math.floor(value)).padStart(2, "0");
+
+const dayOf = (date) => `${date.getFullYear()}-${two(date.getMonth() + 1)}-${two(date.getDate())}`;
+
+// A time of today, or of another day with its date.
+function clock(seconds) {
+  const date = new Date(seconds * 1000);
+  const time = date.toLocaleTimeString("en-GB");
+  return dayOf(date) === dayOf(new Date()) ? time : `${dayOf(date)} ${time}`;
+}
 
 // Hours and minutes that local time is ahead of UTC.
 function zone(date) {
@@ -205,8 +338,7 @@ function zone(date) {
 function when(seconds) {
   if (!seconds) return "–";
   const date = new Date(seconds * 1000);
-  const day = `${date.getFullYear()}-${two(date.getMonth() + 1)}-${two(date.getDate())}`;
-  return `${day} ${clock(seconds)} ${zone(date)}`;
+  return `${dayOf(date)} ${date.toLocaleTimeString("en-GB")} ${zone(date)}`;
 }
 
 // An address with a port, and a host as a link has it.
@@ -226,22 +358,13 @@ function pill(kind, text) {
 
 // ---- what this proxy sees by itself
 
-let seen = 0;
 let missing = [];
 // Shown only while there is no verdict.
 let ownReasons = [];
 
 function showLogins(logins) {
-  seen = Date.now();
   missing = logins.directors_missing;
-  byId("main").className = "";
   ownReasons = logins.reasons;
-}
-
-function showSilence(why) {
-  byId("main").className = "old";
-  const since = seen ? `; the figures below are of ${clock(seen / 1000)}` : "";
-  showNoVerdict(why + since);
 }
 
 // ---- figures and ring
@@ -257,10 +380,11 @@ function showStatus(status, backends) {
   const failing = backends.filter((backend) => backend.state === "up" && failsUsers(backend.condition));
   const up = status.backends - status.backends_down - failing.length;
   say("up", `${number(up)} of ${number(status.backends)}`);
-  byId("up").parentElement.className = up < status.backends ? "bad" : "";
+  byId("up").parentElement.classList.toggle("bad", up < status.backends);
   if (status.not_ready === "left") pill("warn", "drained");
-  else if (["waiting", "stopping", "refused", "fenced"].includes(status.not_ready)) pill("bad", status.not_ready);
+  else if (["waiting", "stopping", "refused", "fenced", "isolated"].includes(status.not_ready)) pill("bad", status.not_ready);
   else if (!status.handshaked) pill("bad", "joining the ring");
+  else if (status.not_ready === "starting") pill("warn", "starting");
   else if (!status.synced) pill("warn", "ring not synced");
   else pill("good", status.alone ? "serving alone" : "ring synced");
 }
@@ -340,12 +464,12 @@ function ringRow(item) {
   const name = isOther ? element("a", { href: pageOf(item), textContent: address }) : address;
   const place = missing.includes(address) ? "silent" : item.type || "not a neighbour";
   const ping = item.ping_ms === null || item.type === "self" ? "" : `${item.ping_ms} ms`;
-  return element("li", {},
+  return keyed(address, element("li", {},
     element("span", { className: "grow" }, name),
     element("span", { className: "quiet", textContent: place }),
     element("span", { textContent: item.status }),
     element("span", { className: "number", textContent: ping }),
-    ...(item.has_left ? [element("span", { className: "pill warn", textContent: "drained" })] : []));
+    ...(item.has_left ? [element("span", { className: "pill warn", textContent: "drained" })] : [])));
 }
 
 // ---- logins and latencies
@@ -360,7 +484,7 @@ function showLive(live) {
   if (isWithoutMail()) {
     say("logins", rate(last.logins));
     say("failures", rate(last.failures));
-    byId("failures").parentElement.className = last.failures > 0 ? "bad" : "";
+    byId("failures").parentElement.classList.toggle("bad", last.failures > 0);
   }
   say("live-span", `· last ${Math.round((samples.length * live.step) / 6) / 10} min`);
   say("rate-from", `${Math.round((SAMPLES_MAX * live.step) / 60)} min ago`);

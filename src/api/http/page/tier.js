@@ -45,16 +45,16 @@ async function drawTier() {
   try {
     const [report, attacks, bans, suspensions] = await Promise.all([
       ask("/api/v1/tier"),
-      ...["attacks", "bans", "suspensions"].map((list) => ask(`/api/v1/${list}?limit=${ROWS_SHOWN}`)),
+      ...["attacks", "bans", "suspensions"].map((list) => ask(`/api/v1/${list}?newest=true&limit=${ROWS_SHOWN}`)),
     ]);
     tier = report;
     showTier();
-    showList("attacks", attacks, attackRow);
-    showList("bans", bans, banRow);
-    showList("suspensions", suspensions, suspensionRow);
+    showList("attacks", attacks.items.map(attackRow), attacks.total);
+    showList("bans", bans.items.map(banRow), bans.total);
+    showList("suspensions", suspensions.items.map(suspensionRow), suspensions.total);
+    renewed("tier");
   } catch (error) {
-    // The next look opens the door, or says that this proxy is silent.
-    if (error.status && error.status !== 401) settle(byId("tier-notes"), note(`No figures of the tier: ${error.message}`));
+    failed("tier", error);
   }
   isAskingTier = false;
 }
@@ -67,9 +67,12 @@ function showTier() {
   settle(byId("proxies"), ...tier.unanswered.map(silentProxyRow), ...tier.proxies.map(proxyRow));
   showConsumers();
   byId("failed").hidden = !tier.failures.length;
-  settle(byId("failed-logins"), ...tier.failures.slice(0, 2 * ROWS_SHOWN).map(failureRow));
+  showList("failed-logins", tier.failures.slice(0, 2 * ROWS_SHOWN).map(failureRow), tier.failures_total,
+    " that the proxies remember");
   byId("delivered-card").hidden = !tier.deliveries.length;
-  settle(byId("deliveries"), ...tier.deliveries.slice(0, ROWS_SHOWN).map(deliveryRow));
+  const delivered = `The newest ${ROWS_SHOWN}. The running proxies have delivered ${number(tier.traffic.total.deliveries)}.`;
+  settle(byId("deliveries"), ...tier.deliveries.slice(0, ROWS_SHOWN).map(deliveryRow),
+    ...lastLine(tier.deliveries.length > ROWS_SHOWN && delivered));
   showCertificates();
 }
 
@@ -97,26 +100,22 @@ function proxyRow(proxy) {
   const kind = { serving: "good", fenced: "bad" }[proxy.state] ?? "warn";
   const canStop = !proxy.stop_obstacles.length;
   const about = [proxy.proxy === tier.asked && "this proxy", `version ${proxy.version}`].filter(Boolean).join(", ");
-  const row = element("tr", {},
+  return keyed(proxy.proxy, element("tr", {},
     element("td", {}, proxy.proxy, smallPrint(about)),
     element("td", {}, ...statePills(kind, proxy.state, conditionOfProxy(proxy.proxy))),
     ...trafficCells(proxy.serves_dovecot && !proxy.serves_mail ? null : proxy.traffic),
-    element("td", {}, canStop ? "yes" : "no", smallPrint(proxy.stop_obstacles.join("; "))));
-  row.dataset.key = proxy.proxy;
-  return row;
+    element("td", {}, canStop ? "yes" : "no", smallPrint(proxy.stop_obstacles.join("; ")))));
 }
 
 function silentProxyRow(proxy) {
   const since = proxy.unreachable_since;
   const state = since ? "unreachable" : proxy.reason === "unsupported" ? "Dovecot" : "no response";
-  const row = element("tr", {},
+  return keyed(proxy.proxy, element("tr", {},
     element("td", {}, proxy.proxy),
     element("td", {}, element("span", { className: `pill ${since ? "bad" : "warn"}`, textContent: state }),
       smallPrint(since ? `since ${when(since)}` : "")),
     ...trafficCells(null),
-    element("td", { textContent: "–" }));
-  row.dataset.key = proxy.proxy;
-  return row;
+    element("td", { textContent: "–" })));
 }
 
 function showConsumers() {
@@ -127,8 +126,15 @@ function showConsumers() {
   }[byId("top-measure").value];
   const show = (id, consumers, nameOf) => {
     const heaviest = [...consumers].sort((a, b) => weight(b) - weight(a)).slice(0, ROWS_SHOWN);
-    const nameCell = (it) => element("td", {}, nameOf(it.network ?? it.name));
-    settle(byId(id), ...heaviest.map((it) => element("tr", {}, nameCell(it), ...trafficCells(it))));
+    const names = heaviest.map((it) => it.name);
+    // The row with the keyboard stays at the end until the keyboard leaves it.
+    const focused = focusedKey(id);
+    if (focused && !names.includes(focused)) names.push(focused);
+    settle(byId(id), ...names.map((name) => {
+      const consumer = consumers.find((it) => it.name === name);
+      const nameCell = element("td", {}, nameOf(consumer?.network ?? name));
+      return keyed(name, element("tr", {}, nameCell, ...trafficCells(consumer)));
+    }));
   };
   show("top-users", tier.users, (textContent) => element("button", { type: "button", textContent }));
   show("top-clients", tier.clients, (address) => address);
@@ -158,9 +164,13 @@ const attackRow = (it) => listRow(it.last, it.user, `${number(it.guesses)} wrong
 const banRow = (it) => listRow(it.since, it.network, it.why, [`${number(Math.ceil(it.seconds_left / 60))} min left`]);
 const suspensionRow = (it) => listRow(it.since, it.user, it.why, []);
 
-function showList(id, list, rowOf) {
-  const remark = list.next ? "There are more." : list.items.length ? "" : "None.";
-  settle(byId(id), ...list.items.map(rowOf), ...(remark ? [element("li", { className: "quiet", textContent: remark })] : []));
+// What a list says below its rows, if anything.
+const lastLine = (textContent) => (textContent ? [element("li", { className: "quiet", textContent })] : []);
+
+// `rows`: the newest of `total`.
+function showList(id, rows, total, ofWhat = "") {
+  const remark = total > rows.length ? `The newest ${rows.length} of ${number(total)}${ofWhat}.` : !total && "None.";
+  settle(byId(id), ...rows, ...lastLine(remark));
 }
 
 // A certificate that several proxies have stands once.
@@ -189,5 +199,5 @@ function showCertificates() {
       element("b", { textContent: it.names.join(", ") || it.purpose }),
       element("span", { className: "grow", textContent: `expires ${when(it.expires)}` }),
       element("span", { className: "quiet", textContent: `${place} at ${where}` }));
-  }));
+  }), ...lastLine(all.size > soonest.length && `The ${soonest.length} of ${number(all.size)} that expire first.`));
 }

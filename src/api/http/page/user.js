@@ -1,29 +1,80 @@
 
 // ---- one user, at all proxies
 
-async function search(name) {
+// An answer about a user is renewed after this time.
+const RENEWAL_MS = 2000;
+// A search is slow if it takes longer than the wait for a silent proxy.
+const SLOW_MS = 4000;
+
+// The last search: its `name`, since when it `waits` for a response, the time of its answer (`at`), and why it has no
+// present one (`fault`). A name that was rejected `isFinal`, and not asked for again.
+let searched = null;
+
+function search(typed) {
+  const name = typed.trim();
+  searched = name ? { name } : null;
+  blank("why");
+  // A browser reads these as steps of the path, however they are encoded.
+  if (name === "." || name === "..") Object.assign(searched, { fault: "this is not a login name", isFinal: true });
+  renewSearch();
+  showSearchState();
+}
+
+async function renewSearch() {
+  const own = searched;
+  if (!own || own.waits || own.isFinal || Date.now() - own.at < RENEWAL_MS) return;
+  own.waits = Date.now();
   try {
-    const user = await ask(`/api/v1/users/${encodeURIComponent(name)}/summary`);
-    const missing = user.unanswered.map((it) =>
-      element("p", { className: "fault", textContent: `No response from proxy ${it.director}.` }));
-    byId("why").replaceChildren(
-      element("p", { className: "reason", textContent: user.answer }),
-      ...missing,
-      ...sessionsOf(user.sessions),
-      ...listOf("Failures", user.failures.map(failureRow)),
-      ...listOf("Last deliveries", user.deliveries.sort((a, b) => b.at - a.at).map(deliveryRow)),
-      ...user.places.flatMap(placeOf));
+    const user = await ask(`/api/v1/users/${encodeURIComponent(own.name)}/summary`);
+    // Another search has begun meanwhile.
+    if (own !== searched) return;
+    // A screen reader says the first answer, and not each renewal.
+    byId("why").setAttribute("aria-live", own.at ? "off" : "polite");
+    showUser(user);
+    Object.assign(own, { at: Date.now(), fault: "" });
   } catch (error) {
-    if (error instanceof Outdated) return;
-    if (error.status === 401) return openDoor(error.message);
-    byId("why").replaceChildren(element("p", { className: "fault", textContent: error.message }));
+    if (needsToken(error)) return;
+    Object.assign(own, { fault: wordsOf(error), isFinal: error.status < 500 && error.status !== 429 });
+  } finally {
+    own.waits = 0;
   }
+  showSearchState();
+}
+
+// Whose answer stands there and of which time, or why there is none.
+function showSearchState() {
+  const { name, at, waits, fault } = searched ?? {};
+  const isSlow = waits && Date.now() - waits > SLOW_MS;
+  const problem = fault || (isSlow && "the search is slow") || (at && isOld("status") && whyOld("status"));
+  const isStale = Boolean(at && (problem || hasAged(searched)));
+  say("why-of", at ? `“${name}”, as of ${clock(at / 1000)}` : "");
+  byId("why").classList.toggle("stale", isStale);
+  byId("why-state").className = problem ? "fault" : "quiet";
+  if (isStale) say("why-state", `This answer is old: ${problem || whyOld("status")}.`);
+  else if (problem) say("why-state", `No answer for “${name}”${fault ? "" : " yet"}: ${problem}.`);
+  else say("why-state", name && !at ? `Searching for “${name}”…` : "");
+}
+
+function showUser(user) {
+  const gaps = [
+    ...user.unanswered.map((it) => `No response from proxy ${it.director}.`),
+    ...user.truncated.map((proxy) => `Proxy ${proxy} has more sessions or failures than these.`),
+  ];
+  const newestFirst = (rows, time) => rows.toSorted((a, b) => b[time] - a[time]);
+  settle(byId("why"),
+    element("p", { className: "reason", textContent: user.answer }),
+    ...gaps.map((textContent) => keyed("gap", element("p", { className: "fault", textContent }))),
+    ...sessionsOf(newestFirst(user.sessions, "since")),
+    ...listOf("Failures", newestFirst(user.failures, "last").map(failureRow)),
+    ...listOf("Last deliveries", newestFirst(user.deliveries, "at").map(deliveryRow)),
+    ...user.places.flatMap(placeOf));
 }
 
 byId("why-form").addEventListener("submit", (event) => {
   event.preventDefault();
   search(byId("user").value);
 });
+byId("user").addEventListener("input", (event) => event.target.value || search(""));
 
 byId("top-users").addEventListener("click", (event) => {
   if (!event.target.matches("button")) return;
@@ -32,8 +83,9 @@ byId("top-users").addEventListener("click", (event) => {
   search(event.target.textContent);
 });
 
-const heading = (textContent) => element("h3", { textContent });
-const listOf = (title, rows) => (rows.length ? [heading(title), element("ul", { className: "rows" }, ...rows)] : []);
+// A part of the answer, which keeps its nodes while other parts come and go.
+const part = (title, content) => [element("h3", { textContent: title }), content].map((node) => keyed(title, node));
+const listOf = (title, rows) => (rows.length ? part(title, element("ul", { className: "rows" }, ...rows)) : []);
 
 function placeOf(place) {
   const state = place.current_state ? ` (${place.current_state}, weight ${place.current_vhosts})` : "";
@@ -53,7 +105,7 @@ function placeOf(place) {
     pairs.unshift(["under attack", `since ${when(since)}: ${guesses} wrong passwords, the last from ${client}`]);
   }
   const terms = pairs.flatMap(([name, value]) => [element("dt", { textContent: name }), element("dd", { textContent: value })]);
-  return [heading("Placement"), element("dl", {}, ...terms)];
+  return part(place.tag ? `Placement under tag ${place.tag}` : "Placement", element("dl", {}, ...terms));
 }
 
 function sessionsOf(sessions) {
@@ -61,10 +113,10 @@ function sessionsOf(sessions) {
   const names = ["Client", "Proxy", "Backend", "Since", "Idle", "In", "Out", "TLS"];
   const head = element("tr", {}, ...names.map((textContent) => element("th", { textContent, scope: "col" })));
   const rows = sessions.map((it) => {
-    const values = [`${it.client} ${it.protocol}`, it.director, it.backend, when(it.since), `${number(it.idle_seconds)} s`,
+    const values = [`${it.client} ${it.protocol}`, it.director, it.backend, clock(it.since), `${number(it.idle_seconds)} s`,
       bytes(it.bytes_to_backend), bytes(it.bytes_to_client), it.tls ? "yes" : "no"];
     return element("tr", {}, ...values.map((textContent) => element("td", { textContent })));
   });
   const table = element("table", { id: "sessions" }, element("thead", {}, head), element("tbody", {}, ...rows));
-  return [heading("Sessions"), element("div", { className: "wide" }, table)];
+  return part("Sessions", element("div", { className: "wide" }, table));
 }

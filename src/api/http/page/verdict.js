@@ -19,11 +19,10 @@ async function drawVerdict() {
   if (isAskingVerdict) return;
   isAskingVerdict = true;
   try {
-    verdict = await ask("/api/v1/verdict", AbortSignal.timeout(2 * ANSWER_MS));
-    showVerdict();
+    verdict = await ask("/api/v1/verdict");
+    renewed("verdict");
   } catch (error) {
-    const isExplained = error instanceof Outdated || error.status === 401 || byId("main").className === "old";
-    if (!isExplained) showNoVerdict(error.status ? error.message : "this proxy gives no verdict");
+    failed("verdict", error);
   }
   isAskingVerdict = false;
 }
@@ -56,7 +55,9 @@ function showAnswer({ kind, text }, extent, rows) {
   say("everybody", text);
   say("extent", extent);
   settle(byId("findings"), ...rows);
-  document.title = kind === "good" ? "Homing" : `${text} · Homing`;
+  // A hidden tab asks nothing, which is no fault of the proxy.
+  if (document.hidden && isOld("status")) document.title = "paused · Homing";
+  else document.title = kind === "good" ? "Homing" : `${text} · Homing`;
 }
 
 const usersText = (count) => `${number(count)} ${count === 1 ? "user" : "users"}`;
@@ -73,7 +74,8 @@ const noteWithCommand = (text, command) => element("li", {},
   element("span", { className: "grow", textContent: text }),
   element("code", { className: "quiet", textContent: command }));
 
-const conditionOfProxy = (name) => verdict?.proxies.find((condition) => condition.name === name);
+const conditionOfProxy = (name) =>
+  (isOld("verdict") ? undefined : verdict?.proxies.find((condition) => condition.name === name));
 const failsUsers = (condition) => ANSWERS[condition?.answer]?.kind === "bad";
 
 // The state of a backend or proxy. A fault takes the place of a green state, and stands below any other.
