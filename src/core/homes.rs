@@ -53,6 +53,10 @@ pub struct HomesState {
     pub has_uncompared_records: bool,
     /// A proxy with another map has gone, and cannot be asked any more.
     pub open_dispute: Option<OpenDispute>,
+    /// This proxy is one of two, and the other one may be serving alone at any moment.
+    pub has_partner: bool,
+    /// The generation of the map and the rules for names with which this proxy has last reached the other one.
+    pub joint_generation: u64,
 }
 
 /// The groups of names in which the map of a missing proxy differed from this one's.

@@ -123,6 +123,10 @@ impl LocalProxy for SharedTable {
         }
     }
 
+    fn homes_generation(&self) -> u64 {
+        self.user_table.homes.generation()
+    }
+
     fn map_sums(&self) -> Vec<u64> {
         let map = self.user_table.homes.map();
         map.map(|map| map.sums().to_vec()).unwrap_or_default()

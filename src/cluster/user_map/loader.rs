@@ -421,18 +421,21 @@ impl UserMapLoader {
 }
 
 impl PreparedMap {
+    /// Whether it is another map than the one in force.
+    pub fn is_new(&self) -> bool {
+        let address = |map: &LoadedMap| Arc::as_ptr(&map.shared()).cast::<()>();
+        let state = self.turn.0.state.lock();
+        state.in_force.as_ref().map(address) != self.map.as_ref().map(address)
+    }
+
     /// Puts the map in force, and returns at once.
     pub fn install(self) {
+        let is_same = !self.is_new();
         let PreparedMap { map, turn } = self;
         let loader = Arc::clone(&turn.0);
         let mut state = loader.state.lock();
         state.refusal = None;
         let old = std::mem::replace(&mut state.in_force, map.clone());
-        let address = |map: &Option<LoadedMap>| {
-            map.as_ref()
-                .map(|it| Arc::as_ptr(&it.shared()).cast::<()>())
-        };
-        let is_same = address(&old) == address(&map);
         state.confirmed.take_if(|_| !is_same);
         drop(state);
         if is_same {

@@ -10,6 +10,7 @@
 //! | `shared_handles` | what several threads have in common |
 //! | `certificates` | those for mail clients |
 //! | `expiry` | warnings before any certificate expires |
+//! | `homes_in_split` | changes of homes and aliases while the other of two proxies is out of reach |
 //! | `listening` | gives listeners to the threads that accept from them |
 //! | `default_admin` | the admin socket of a proxy without an admin listener |
 //! | `elsewhere` | work that blocks, on a thread of its own |
@@ -30,6 +31,7 @@ mod certificates;
 mod default_admin;
 mod elsewhere;
 mod expiry;
+mod homes_in_split;
 mod listening;
 mod mail_clients;
 mod periodic;

@@ -98,12 +98,16 @@ impl Shared {
         let reloaded = (reload.apply)(read, &current, Occasion::Reload)?;
         self.process.note_reloaded_backends(backends);
         self.process.note_pending_settings(reloaded.pending.clone());
-        let result = ReloadResult {
+        let mut result = ReloadResult {
             is_applied: true,
             lines: reloaded.changes.clone(),
             warnings: reloaded.warnings.clone(),
         };
         self.publish(reloaded, map);
+        if let Some(warning) = self.split_warning() {
+            tracing::warn!("reload: {warning}");
+            result.warnings.push(warning.to_owned());
+        }
         self.check_programs();
         Ok(result)
     }

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::elsewhere::{BlockingError, elsewhere};
+use super::homes_in_split::ChangeInSplit;
 use super::listening::Which;
 use super::{Reload, Shared};
 use crate::keeper::{Keeper, KeeperError, messages};
@@ -45,6 +46,8 @@ pub struct Succession {
 /// Why an upgrade is given up.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum UpgradeError {
+    #[error(transparent)]
+    Split(#[from] ChangeInSplit),
     #[error("it is the container's first process, so its exit would stop the container")]
     InitProcess,
     #[error(
@@ -202,6 +205,8 @@ impl Shared {
             .read_again(reload, source)
             .await
             .map_err(UpgradeError::Thread)?;
+        let next = read.as_ref().ok().map(|loaded| &loaded.settings);
+        let changes_homes = self.changes_homes(next, map.as_ref().ok().and_then(Option::as_ref));
         if has_map {
             map.map_err(UpgradeError::UserMap)?;
         }
@@ -209,6 +214,7 @@ impl Shared {
         if let Ok(loaded) = read {
             self.check_rules(&loaded.settings)?;
         }
+        self.confirm_homes(changes_homes).await?;
         Ok(())
     }
 

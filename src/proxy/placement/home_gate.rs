@@ -10,6 +10,8 @@ use crate::placement::Placement;
 #[derive(Clone, Copy)]
 pub(crate) struct Wanted<'a> {
     pub mailbox: &'a [u8],
+    /// The name before aliases were resolved. `None`: an auth service has named the mailbox.
+    pub typed: Option<&'a [u8]>,
     /// The auth service's tag; empty: none.
     pub tag: &'a [u8],
     /// The auth service has named the backend. Only a suspension concerns such a user.
@@ -62,7 +64,7 @@ impl HomeGate {
             let hash = placement.key(wanted.mailbox).hash;
             Box::new(HomeSearch::new(wanted.mailbox, hash, wanted.tag, wake()))
         });
-        let status = search.poll(placement.user_table(), &snapshot, now);
+        let status = search.poll_as(wanted.typed, placement.user_table(), &snapshot, now);
         self.is_pending = matches!(status, HomeStatus::Pending);
         self.has_no_home = status == HomeStatus::Refused(HomeRefusal::NoHome);
         match status {

@@ -316,9 +316,10 @@ impl Placement {
         &self.user_table
     }
 
-    /// Whether [`Placement::is_renamed`] may find more sessions in this round.
+    /// Whether [`Placement::is_renamed`] may find more sessions in this round. New rules end none before the other
+    /// of two proxies has been reached.
     pub fn may_rename(&self) -> bool {
-        self.renamed_left > 0
+        self.renamed_left > 0 && !self.user_table.homes.has_unconfirmed_change()
     }
 
     /// Renews the budget for renamed sessions. Called once a second.
@@ -330,7 +331,7 @@ impl Placement {
     /// another backend. `seen`: which rules it was last asked about. Later rounds find those that are too many for one.
     pub fn is_renamed(&mut self, session: &SessionInfo, seen: &mut u32) -> bool {
         let naming = self.registry.sessions.naming();
-        if self.renamed_left == 0 || std::mem::replace(seen, naming.version) == naming.version {
+        if !self.may_rename() || std::mem::replace(seen, naming.version) == naming.version {
             return false;
         }
         let is_renamed = session.tag.is_some()

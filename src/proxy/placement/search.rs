@@ -28,8 +28,10 @@ pub(crate) struct Seeker<'a> {
 
 impl Seeker<'_> {
     fn wanted(self, session: &Session) -> Wanted<'_> {
+        let login_name = session.credentials().map(|login| login.mailbox());
         Wanted {
             mailbox: session.mailbox(),
+            typed: session.typed_name().or(login_name),
             tag: session.given_tag(),
             is_fixed: self.is_fixed,
         }

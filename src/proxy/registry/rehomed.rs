@@ -42,8 +42,13 @@ impl Registry {
         *self.rehomed.lock() = displaced;
     }
 
-    /// Ends the next `most` of the sessions that [`Registry::map_changed`] has found.
+    /// Ends the next `most` of the sessions that [`Registry::map_changed`] has found, once the other of two proxies has
+    /// been reached. Until then their users could not log in again.
     pub(crate) fn end_rehomed(&self, most: usize) {
+        let table = self.user_table.get();
+        if table.is_some_and(|table| table.homes.has_unconfirmed_change()) {
+            return;
+        }
         let mut rehomed = self.rehomed.lock();
         let first = rehomed.len().saturating_sub(most);
         let next = rehomed.split_off(first);

@@ -185,6 +185,7 @@ impl Client {
         let hash = env.placement.key(&mailbox).hash;
         let wanted = home_gate::Wanted {
             mailbox: &mailbox,
+            typed: found.user.is_empty().then_some(user),
             tag: &found.tag,
             is_fixed: found.route.backend.is_some(),
         };

@@ -54,6 +54,7 @@ impl OpenQuestion {
             is_fixed,
         } = &self.question;
         let wanted = Wanted {
+            typed: None,
             mailbox,
             tag: &place.tag,
             is_fixed: *is_fixed,

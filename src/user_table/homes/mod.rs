@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `search` | the way of one login, delivery or lookup through the gate |
 //! | `questions` | what searches ask the ring, and what other proxies have asked lately |
+//! | `unconfirmed` | the earlier maps and rules by which the other of two proxies may still go |
 //! | `waiting` | searches that wait for the next snapshot |
 //! | `former_names`, `renaming` | records that were made under other rules for names; what they mean for the gate |
 
@@ -14,6 +15,7 @@ mod renaming;
 mod search;
 #[cfg(test)]
 mod tests;
+mod unconfirmed;
 mod waiting;
 
 use std::borrow::Cow;
@@ -34,6 +36,7 @@ use homing_wire::home::MapLine;
 use questions::Questions;
 use renaming::Renaming;
 pub use search::{HomeRefusal, HomeSearch, HomeStatus, MIGRATION_WAIT, suspension};
+use unconfirmed::Unconfirmed;
 use waiting::SnapshotWaiters;
 
 /// Tells a thread that it has work. Any thread may call it.
@@ -143,6 +146,7 @@ pub struct Homes {
     confirmations: AtomicU64,
     waiters: SnapshotWaiters,
     renaming: Renaming,
+    unconfirmed: Unconfirmed,
     /// Wakes the ring thread.
     wake_ring: OnceLock<Wake>,
     /// Wakes the thread that writes the records.
@@ -153,10 +157,13 @@ impl Homes {
     /// Puts a map in force. Searches under way begin again, and the ring compares the digests.
     pub fn set_map(&self, map: Option<Arc<dyn UserMap>>) {
         let has_map = map.is_some();
-        self.map.store(map.map(Arc::new));
-        self.has_map.store(has_map, Ordering::SeqCst);
-        self.generation.fetch_add(1, Ordering::SeqCst);
-        self.wake_ring.get().inspect(|wake| wake());
+        let old = self.change(|| {
+            let old = self.map.swap(map.map(Arc::new));
+            self.has_map.store(has_map, Ordering::SeqCst);
+            old
+        });
+        // The ring thread need not wait while the old map is freed.
+        drop(old);
     }
 
     /// An operator says that the map in force is right, whatever a missing proxy had.
@@ -184,6 +191,7 @@ impl Homes {
     #[inline]
     pub fn is_idle(&self, snapshot: &Snapshot) -> bool {
         !self.has_map.load(Ordering::Relaxed)
+            && !self.has_unconfirmed_change()
             && snapshot.homes.maps == MapAgreement::Agree
             && snapshot.records.count(RecordKind::Suspension) == 0
     }
@@ -200,6 +208,7 @@ impl Homes {
 
     /// Call it when `snapshot` is the one that lookups get.
     pub(crate) fn published(&self, snapshot: &Snapshot) {
+        self.follow_partner(snapshot);
         self.waiters.wake_all();
         if snapshot.records.has_unsaved() || snapshot.home_records.has_unsaved() {
             self.wake_writer.get().inspect(|wake| wake());

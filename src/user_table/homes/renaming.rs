@@ -1,7 +1,6 @@
 //! New rules for names lift no suspension and no home record (docs/guides/home-records.md, new names).
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
@@ -51,10 +50,9 @@ impl UserTable {
         let mut followed = renaming.followed.lock();
         let latest = followed.get_or_insert(snapshot);
         names.follow(&latest.records, &latest.home_records);
-        let old = renaming.names.swap(Arc::new(names));
+        let old = self.homes.change(|| renaming.names.swap(Arc::new(names)));
         // The ring thread need not wait while the old names are freed.
         drop(followed);
-        self.homes.generation.fetch_add(1, Ordering::SeqCst);
         drop(old);
     }
 }

@@ -43,6 +43,8 @@ pub enum HomeRefusal {
     Suspended,
     /// The maps of two proxies give different answers for this user.
     Disputed,
+    /// The other of two proxies is out of reach, and may give the user another mailbox or home.
+    ChangedInSplit,
     /// The user's home has changed, and this ring cannot end the sessions at the old one.
     Unsupported(Unsupported),
 }
@@ -55,6 +57,10 @@ impl fmt::Display for HomeRefusal {
             HomeRefusal::Suspended => f.write_str("the user is suspended"),
             HomeRefusal::Disputed => f.write_str(
                 "the user_map of another proxy differs for this user: give all proxies the same map",
+            ),
+            HomeRefusal::ChangedInSplit => f.write_str(
+                "the user's home or alias has changed, and the other proxy may still serve the old one: bring that \
+                 proxy back, or stop it and run `homing proxy remove --force`",
             ),
             HomeRefusal::Unsupported(why) => {
                 write!(f, "the user has sessions at another tag, and {why}")
@@ -69,7 +75,7 @@ impl From<HomeRefusal> for HomeFailure {
             HomeRefusal::NoHome => HomeFault::NoHome,
             HomeRefusal::MapFailed(_) => HomeFault::MapFailed,
             HomeRefusal::Suspended => HomeFault::Suspended,
-            HomeRefusal::Disputed => HomeFault::Disputed,
+            HomeRefusal::Disputed | HomeRefusal::ChangedInSplit => HomeFault::Disputed,
             HomeRefusal::Unsupported(_) => HomeFault::Unsupported,
         };
         let why = refusal.to_string();
@@ -160,7 +166,23 @@ impl HomeSearch {
 
     /// Goes on as far as it can. After [`HomeStatus::Refused`] the next call begins again.
     pub fn poll(&mut self, table: &UserTable, snapshot: &Snapshot, now: Mono) -> HomeStatus<'_> {
-        let status = match self.advance(table, snapshot, now) {
+        self.poll_as(None, table, snapshot, now)
+    }
+
+    /// As [`HomeSearch::poll`]. `typed`: the name from which the rules for names have made the mailbox.
+    pub fn poll_as(
+        &mut self,
+        typed: Option<&[u8]>,
+        table: &UserTable,
+        snapshot: &Snapshot,
+        now: Mono,
+    ) -> HomeStatus<'_> {
+        let progress = if typed.is_some_and(|typed| table.homes.has_new_alias(typed)) {
+            self.await_partner(table, snapshot)
+        } else {
+            self.advance(table, snapshot, now)
+        };
+        let status = match progress {
             Ok(false) => return HomeStatus::Pending,
             Ok(true) if self.tag.is_some() => return HomeStatus::At(self.tag()),
             Ok(true) => HomeStatus::Refused(HomeRefusal::NoHome),
@@ -233,12 +255,69 @@ impl HomeSearch {
             self.step = SearchStep::Found;
         }
         if let SearchStep::Found = self.step {
+            if snapshot.half.is_some()
+                && (self.has_new_home(homes, snapshot)
+                    || self.has_left_its_tag(map.as_deref(), table, snapshot))
+            {
+                return Err(HomeRefusal::ChangedInSplit);
+            }
             self.step = match needs_ring(self) {
                 true => SearchStep::AskingRing(homes.ask_ring(self.question(), &self.wake)),
                 false => SearchStep::Passed,
             };
         }
-        self.follow_ring(table, now)
+        let is_clear = self.follow_ring(table, now)?;
+        if is_clear && self.has_new_home(homes, snapshot) {
+            return self.await_partner(table, snapshot);
+        }
+        Ok(is_clear)
+    }
+
+    fn has_new_home(&self, homes: &Homes, snapshot: &Snapshot) -> bool {
+        self.is_from_map && homes.has_new_home(&self.mailbox, self.tag.as_deref(), snapshot)
+    }
+
+    /// Waits until the other of two proxies has been reached. A half has waited for that already.
+    fn await_partner(
+        &mut self,
+        table: &UserTable,
+        snapshot: &Snapshot,
+    ) -> Result<bool, HomeRefusal> {
+        if snapshot.half.is_some() || !self.await_snapshot(table, snapshot) {
+            return Err(HomeRefusal::ChangedInSplit);
+        }
+        // The snapshot that confirms a change is published before the change counts as confirmed.
+        if !table.homes.has_unconfirmed_change() {
+            (self.wake)();
+        }
+        Ok(false)
+    }
+
+    /// Whether the user table shows that the user was last served at another tag. Only so is a socketmap's change seen.
+    fn has_left_its_tag(
+        &self,
+        map: Option<&dyn UserMap>,
+        table: &UserTable,
+        snapshot: &Snapshot,
+    ) -> bool {
+        let (Some(map), Some(tag)) = (map, self.tag.as_deref()) else {
+            return false;
+        };
+        // A change of a file is known exactly, and other names of the same hash may have other tags.
+        let is_from_file = self.is_from_map && map.look_up(&self.mailbox).is_some();
+        let (own, wall) = (snapshot.tag(tag), clock::wall());
+        let shard = table.shards[shard_of(self.hash)].lock();
+        let last_seen = |is_own: bool| {
+            let keys = snapshot.keys_of(self.hash);
+            let keys = keys.filter(|key| (Some(key.tag) == own) == is_own);
+            let entries = keys.filter_map(|key| shard.peek(key, wall, snapshot));
+            entries.map(|entry| entry.stamp()).max()
+        };
+        match (last_seen(true), last_seen(false)) {
+            (_, None) => false,
+            (None, Some(_)) => true,
+            (Some(here), Some(elsewhere)) => !is_from_file && here <= elsewhere,
+        }
     }
 
     /// Has the next snapshot wake the search, which then begins again. False: too many wait.
@@ -320,6 +399,10 @@ impl HomeSearch {
         let Some(tag) = self.tag.as_deref().filter(|_| map.is_some()) else {
             return false;
         };
+        // A half can ask nobody, and has judged by the table.
+        if snapshot.half.is_some() {
+            return false;
+        }
         // The table knows only hashes. So this may be another name, which the ring finds out.
         let (own, wall) = (snapshot.tag(tag), clock::wall());
         let mut others = snapshot.keys_of(self.hash).filter(|it| Some(it.tag) != own);

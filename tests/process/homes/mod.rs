@@ -1,6 +1,7 @@
 //! Users with a fixed home: the user map, home records, standbys and migrations.
 
 pub mod fixed_homes;
+mod halves;
 pub mod home_records;
 pub mod lost_tier;
 pub mod map_safety;

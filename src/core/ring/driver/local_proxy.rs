@@ -57,6 +57,11 @@ pub trait LocalProxy {
     /// The digest of this proxy's user map, and what else the others compare. Read at [`crate::ring::Input::Homes`].
     fn local_homes(&self) -> LocalHomes;
 
+    /// Counts the changes of this proxy's map and of its rules for names.
+    fn homes_generation(&self) -> u64 {
+        0
+    }
+
     /// The checksum of each group of names in this proxy's map file. Empty without one.
     fn map_sums(&self) -> Vec<u64>;
 

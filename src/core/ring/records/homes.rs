@@ -58,6 +58,10 @@ struct HomeKick {
 #[derive(Debug, Default)]
 pub(crate) struct HomeRounds {
     local: LocalHomes,
+    /// [`LocalProxy::homes_generation`] when `local` was read.
+    generation: u64,
+    /// The digest of this proxy's map at [`HomesState::joint_generation`].
+    joint_digest: Option<u64>,
     /// Counts the signs that the maps may differ. Only a round that was sent after the last one shows that they agree.
     doubts: u64,
     /// The log has said that the maps differ.
@@ -78,6 +82,14 @@ impl HomeRounds {
 
     /// The map or the settings may have changed, or logins have questions.
     pub fn look<T: Table>(&mut self, tier: &mut TierState, table: &mut T) {
+        // First, so that a round never counts for a later map than the one whose digest it has.
+        let generation = table.proxy().homes_generation();
+        if std::mem::replace(&mut self.generation, generation) != generation
+            && tier.homes().has_partner
+        {
+            let now = tier.now().mono;
+            tier.mesh.timers_mut().set(Timer::CompareMaps, now);
+        }
         let before = std::mem::replace(&mut self.local, table.proxy().local_homes());
         tier.set_has_state_path(self.local.has_state_path);
         if self.local != before && (self.local.is_used || before.is_used) {
@@ -136,12 +148,16 @@ impl HomeRounds {
                 .home_decided(login.number, HomeVerdict::AskAgain);
         }
         self.follow_neighbours(tier);
+        self.follow_partner(tier);
         if !tier.mesh.timers_mut().take_due(Timer::CompareMaps, now) {
             return;
         }
-        if self.local.is_used || tier.homes().maps != MapAgreement::Agree {
+        let state = tier.homes();
+        let seeks_partner = state.has_partner && state.joint_generation != self.generation;
+        if self.local.is_used || state.maps != MapAgreement::Agree || seeks_partner {
             // Logins wait for the first result.
-            let interval = if tier.is_handshaked() && !tier.homes().awaits_records {
+            let is_awaited = state.awaits_records || seeks_partner && !tier.leases().is_half();
+            let interval = if tier.is_handshaked() && !is_awaited {
                 COMPARE_INTERVAL
             } else {
                 BUSY_PAUSE
@@ -152,6 +168,20 @@ impl HomeRounds {
         }
         if tier.is_handshaked() {
             self.begin_round(LoginQuestions::default(), tier, table);
+        }
+    }
+
+    /// Shows whether this proxy is one of two. What it has when it becomes one needs no confirmation.
+    fn follow_partner(&mut self, tier: &mut TierState) {
+        let has_partner = tier.leases().partner().is_some();
+        if has_partner != tier.homes().has_partner {
+            self.joint_digest = self.local.digest;
+            let state = HomesState {
+                has_partner,
+                joint_generation: self.generation,
+                ..tier.homes()
+            };
+            tier.show_homes(state);
         }
     }
 
@@ -192,6 +222,8 @@ impl HomeRounds {
     fn begin_round<T: Table>(&mut self, line: LoginQuestions, tier: &mut TierState, table: &mut T) {
         let subject = HomesSubject {
             doubts: self.doubts,
+            generation: self.generation,
+            defers_ending: tier.leases().partner().is_some(),
             logins: line.logins,
         };
         let round = HomesRound {
@@ -237,8 +269,10 @@ impl HomeRounds {
         let neighbours = tier.mesh.neighbours();
         let dovecot = neighbours.filter(|peer| !peer.is_homing()).last();
         round.dovecot = round.dovecot.or(dovecot.and_then(|peer| peer.member()));
+        let defers_ending = round.asker == me && tier.leases().partner().is_some();
+        let ends = round.ends_sessions && !defers_ending;
         for question in &mut round.questions {
-            let objection = self.object_to(question, round.ends_sessions, tier, table);
+            let objection = self.object_to(question, ends, tier, table);
             question.objection = question.objection.max(objection);
         }
         self.records.compare(&mut round, tier);
@@ -330,8 +364,18 @@ impl HomeRounds {
                 self.forget_disputes(tier);
             }
         }
+        let is_joint = has_passed_partner(round, tier);
+        if is_joint {
+            self.confirm_generation(own.subject.generation, round, tier);
+        }
         for (at, number) in own.subject.logins.into_iter().enumerate() {
-            let objection = round.questions.get(at).map(|question| question.objection);
+            let objection = round.questions.get(at).map(|question| {
+                if own.subject.defers_ending {
+                    self.object_at_home(question, round, is_joint, tier, table)
+                } else {
+                    question.objection
+                }
+            });
             let verdict = match (objection, unsupported) {
                 (Some(Objection::None), _) => HomeVerdict::Clear,
                 (Some(Objection::Disputed), _) => HomeVerdict::Disputed,
@@ -343,6 +387,45 @@ impl HomeRounds {
                 }
             };
             table.proxy().home_decided(number, verdict);
+        }
+    }
+
+    /// The other of two has seen this proxy's map. If its own differs, the dispute must be known that its loss leaves.
+    fn confirm_generation(&mut self, generation: u64, round: &HomesRound, tier: &mut TierState) {
+        let Some(partner) = tier.leases().partner() else {
+            return;
+        };
+        let is_known = round.differs.is_none()
+            || self.disputes.has_sums_of(partner)
+            || self.local.digest == self.joint_digest;
+        if is_known && generation == self.generation {
+            self.joint_digest = self.local.digest;
+            let state = HomesState {
+                joint_generation: generation,
+                ..tier.homes()
+            };
+            tier.show_homes(state);
+        }
+    }
+
+    /// The objection to a login at one of two proxies, whose round has come home. Without the other proxy no session is
+    /// ended, and no user changes tags.
+    fn object_at_home<T: Table>(
+        &mut self,
+        question: &HomeQuestion,
+        round: &HomesRound,
+        is_joint: bool,
+        tier: &mut TierState,
+        table: &mut T,
+    ) -> Objection {
+        let own = self.object_to(question, round.ends_sessions && is_joint, tier, table);
+        let changes_tags = !is_joint
+            && (question.tag.as_ref()).is_some_and(|tag| {
+                is_at_another_tag(&question.mailbox, tag, |_| true, tier, table)
+            });
+        match own.max(question.objection) {
+            Objection::None if changes_tags => Objection::Unsure,
+            objection => objection,
         }
     }
 
@@ -402,6 +485,12 @@ impl HomeRounds {
         }
         tier.show_homes(state);
     }
+}
+
+/// Whether a round has passed the other of two proxies. True also without one, and beside Dovecot's director, which
+/// takes no part in rounds.
+fn has_passed_partner(round: &HomesRound, tier: &TierState) -> bool {
+    tier.leases().partner().is_none() || round.hops > 1 || round.dovecot.is_some()
 }
 
 fn set_awaits_records(awaits_records: bool, tier: &mut TierState) {

@@ -29,6 +29,11 @@ impl MapDisputes {
         self.theirs.clear();
     }
 
+    /// Whether a difference from this neighbour's map would outlast its loss.
+    pub fn has_sums_of(&self, neighbour: MemberId) -> bool {
+        self.theirs.contains_key(&neighbour)
+    }
+
     /// HOME-SUMS of a neighbour's map.
     pub fn sums_received(&mut self, sender: MemberId, sums: &HomeSums) {
         self.theirs

@@ -70,6 +70,10 @@ pub(crate) struct MayMoveSubject {
 pub(crate) struct HomesSubject {
     /// How often the maps had been doubted when it was sent.
     pub doubts: u64,
+    /// The generation of the map and the rules for names when it was sent.
+    pub generation: u64,
+    /// The asker is one of two, and ends its own sessions only when the round has reached the other one.
+    pub defers_ending: bool,
     /// The driver's numbers of the logins that wait for it.
     pub logins: Vec<u64>,
 }
