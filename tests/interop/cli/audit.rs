@@ -275,7 +275,7 @@ fn whatever_a_setting_names_must_not_be_open_to_changes() {
     let settings = format!(
         "ssl_server_ca_file = '@/clients.pem'\nssl_server_crl_file = '@/clients.crl'\nssl_client_ca_dir = '@/cas'\n\
          username_alias_file = '@/aliases'\ndirector_flush_command = '@/bin/flush'\n\
-         mail_auth = 'unix:@/sockets/auth:/mail'\n{}\
+         mail_auth = 'unix:@/sockets/auth:/mail'\nstate_path = '@/var/state'\n{}\
          [[tag]]\nname = 'old'\nssl_client_ca_file = '@/tag.pem'\n\
          ssl_client_cert_file = '@/proxy.pem'\nssl_client_key_file = '@/proxy.key'\n\
          [[health_check]]\nname = 'tls'\nprotocol = 'imap'\ntls = 'starttls'\ntls_ca = '@/check.pem'\n",
