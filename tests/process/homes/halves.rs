@@ -19,7 +19,6 @@ fn pair() -> Builder<Backend> {
         .proxies(2)
         .imap_backends(2)
         .set("log_level", "\"info\"")
-        .set("director_fencing", "true")
         .set_path("state_path", "state")
 }
 
