@@ -7,15 +7,14 @@ use homing::settings::{Loaded, Sockets, parse};
 use super::errors::errors;
 use super::support::Lab;
 
-const PROMOTE: &str =
-    "[[tag]]\nname = 'pair'\nstandby = '10.2.0.32'\npromote_command = '/bin/true'";
+const PROMOTE: &str = "state_path = '/var/lib/homing/state'\n[[tag]]\nname = 'pair'\nstandby = '10.2.0.32'\npromote_command = '/bin/true'";
 
 /// A ring of this many proxies. `more` begins in line 3.
 fn file(proxies: usize, more: &str) -> String {
     let list =
         Vec::from_iter((0..proxies).map(|number| format!("10.1.0.{}", number + 2))).join(" ");
     format!(
-        "proxies = '{list}'\nbackends = '10.2.0.11 10.2.0.31@pair'\n{more}\n\
+        "proxies = '{list}'\nbackends = '10.2.0.31@pair 10.2.0.32@pair'\n{more}\n\
          [[listener]]\ntype = 'ring'\naddress = '10.1.0.2:9090'\n\
          [[listener]]\ntype = 'login'\npath = '/run/director'\n"
     )
@@ -72,7 +71,7 @@ fn a_lone_proxy_is_refused_nothing() {
 fn a_promote_command_in_a_ring_needs_it() {
     load(&file(2, PROMOTE));
     let found = errors(&file(2, &format!("director_fencing = false\n{PROMOTE}")));
-    let expected = "t.toml:7: tag.promote_command: director_fencing is off";
+    let expected = "t.toml:8: tag.promote_command: director_fencing is off";
     assert!(
         found.len() == 1 && found[0].starts_with(expected),
         "{found:?}"

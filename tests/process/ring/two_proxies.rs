@@ -40,12 +40,12 @@ fn is_ready(tier: &Tier, proxy: usize) -> bool {
         == 200
 }
 
-/// Waits until `homing status` has all these texts, and returns it.
+/// Waits until the verdict has all these texts, and returns it.
 #[track_caller]
 fn wait_status(tier: &Tier, proxy: usize, texts: &[&str]) -> String {
     let mut status = String::new();
     wait_until(&texts.join(", "), || {
-        status = Vec::from_iter(tier.run(proxy, &["status"]).1.split_whitespace()).join(" ");
+        status = tier.run(proxy, &["status", "--check", "--json"]).1;
         texts.iter().all(|text| status.contains(text))
     });
     status
@@ -71,7 +71,7 @@ fn a_half_serves_and_moves_nobody_until_the_other_is_removed_by_force() {
     let (mut tier, [mut session, _]) = start();
     tier.proxies[1].kill();
     let lost = tier.proxy_ip(1).to_string();
-    wait_status(&tier, 0, &["at risk", &lost, WAY_OUT]);
+    wait_status(&tier, 0, &["at_risk", &lost, WAY_OUT]);
     assert!(is_ready(&tier, 0));
     tier.log_in(0, "newcomer");
     let other = tier.backend(1 - tier.backend_of(0, "ann").unwrap());
@@ -101,6 +101,7 @@ fn after_a_goodbye_the_other_is_a_majority_and_the_stopped_one_is_none() {
     wait_until("it has stopped", || !tier.proxies[1].is_running());
     let status = wait_status(&tier, 0, &["has stopped"]);
     assert!(!status.contains(WAY_OUT), "{status}");
+    assert!(tier.run(0, &["status", "--check"]).1.starts_with("Yes"));
     assert!(is_ready(&tier, 0) && session.is_answered());
 
     let failed = tier.backend_of(0, "ann").unwrap();

@@ -42,25 +42,20 @@ fn the_last_of_three_is_refused_until_a_second_one_runs() {
 
 #[test]
 fn a_lone_proxy_joins_a_ring_only_when_a_majority_of_that_runs() {
-    let (mut tier, mut session) = start(1);
+    let mut tier = Tier::builder()
+        .imap_backends(1)
+        .listener("ring", RING_PORT, "")
+        .set("log_level", "\"info\"")
+        .start_upgradable();
+    let mut session = tier.log_in(0, "ann");
     tier.proxies[0].upgrade();
     let list = format!("\"{} {}\"", tier.proxy(0), tier.proxy(1));
-    let ring_listener = |proxy| {
-        format!(
-            "[[listener]]\ntype = \"ring\"\naddress = \"{}:{RING_PORT}\"\n",
-            tier.proxy_ip(proxy)
-        )
-    };
-    let [first, second] = [0, 1].map(ring_listener);
-    let config = tier.proxies[0].site.config();
-    let text = tier.proxies[0].site.text();
-    std::fs::write(config, format!("proxies = {list}\n{text}{first}")).unwrap();
+    tier.proxies[0].site.change("proxies", &list);
+    tier.proxies[0].site.write();
     let refusal = tier.proxies[0].upgrade_in_vain();
     assert!(refusal.contains(&tier.proxy(1)), "{refusal}");
 
-    let mut site = tier.settings(1).set("proxies", &list).append(&second);
-    site.remove("director_fencing");
-    let _second = site.start();
+    let _second = tier.settings(1).set("proxies", &list).start();
     tier.proxies[0].upgrade();
     wait_until("the lease", || tier.proxies[0].log().contains(GRANTED));
     assert!(session.is_answered());
