@@ -327,3 +327,24 @@ fn a_ring_without_voters_gets_fencing_with_its_added_proxy_once_that_runs() {
     assert!(works(&session));
     assert!(has_metric(&first, "homing_ring_directors 3"));
 }
+
+#[test]
+fn the_last_of_two_without_voters_gets_fencing_and_serves_on() {
+    let (tier, _backend) = tier();
+    let [mut first, second] = [1, 2].map(|number| {
+        let site = proxy(&tier, number)
+            .set("director_fencing", "false")
+            .set("director_servers", &servers(&[1, 2]));
+        tier.start_with(number, 10 + number, site)
+    });
+    wait_for_ring(&[&first, &second]);
+    let session = log_in(&first, "ann").unwrap();
+    drop(second);
+    first.line.site.remove("director_fencing");
+    first.line.site.write();
+    first.line.upgrade();
+    wait_until("it is a half", || {
+        is_ready(&first) && has_metric(&first, "homing_fencing_half 1")
+    });
+    assert!(works(&session) && log_in(&first, "bob").is_some());
+}
