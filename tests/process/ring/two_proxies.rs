@@ -1,6 +1,7 @@
 //! Two proxies with default settings: one is lost, is stopped, or is removed by force.
 
 use homing_kit::http_client::{At, Request};
+use homing_kit::manual::block;
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::wait_until;
 use homing_kit::tier::{IMAP_BACKEND_PORT, Tier};
@@ -15,6 +16,7 @@ fn start() -> (Tier, [Client; 2]) {
         .imap_backends(2)
         .set("log_level", "\"info\"")
         .set("director_user_kick_delay", "\"0 s\"")
+        .set("mail_backend_wait", "0")
         .set_path("state_path", "state")
         .tcp_check(IMAP_BACKEND_PORT, "")
         .start();
@@ -79,11 +81,10 @@ fn a_half_serves_and_moves_nobody_until_the_other_is_removed_by_force() {
     tier.expect(&["backend", "disable", &other], 75, WAY_OUT);
     assert!(session.is_answered());
 
-    tier.expect(
-        &["proxy", "remove", &lost, "--force"],
-        0,
-        "reach no backend",
-    );
+    let command = block("docs/guides/fencing.md", "bash", WAY_OUT);
+    let command = command.replace("10.1.0.3", &tier.proxy(1));
+    let words = Vec::from_iter(command.split_whitespace().skip(1));
+    tier.expect(&words, 0, "reach no backend");
     move_ann(&tier);
     assert!(!session.is_answered());
 
@@ -93,7 +94,7 @@ fn a_half_serves_and_moves_nobody_until_the_other_is_removed_by_force() {
 }
 
 #[test]
-fn after_a_goodbye_the_other_is_a_majority_and_the_stopped_one_is_none() {
+fn after_a_goodbye_the_other_is_a_majority_and_fails_over() {
     let (mut tier, [mut session, other_session]) = start();
     drop(other_session);
     tier.answer(1, &["proxy", "drain", "--now", "--wait"]);
@@ -110,7 +111,11 @@ fn after_a_goodbye_the_other_is_a_majority_and_the_stopped_one_is_none() {
         let (_, response) = tier.try_login(0, "ann");
         response.contains(&format!("Logged in at {}", 1 - failed))
     });
+}
 
+#[test]
+fn a_start_without_the_other_names_it_and_serves_after_its_removal() {
+    let (mut tier, _) = start();
     tier.proxies[0].kill();
     tier.proxies[1].start_again();
     let missing = tier.proxy(0);
