@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use super::director::DirectorKind;
 use super::dovecot::Version;
 
-/// Stands before the program of a service. Dovecot's master clears the environment, so Homing would use /var/lib/homing.
+/// Stands before the program of a service. Dovecot's master clears the environment, so Homing would use
+/// /var/lib/homing.
 pub const NO_DEFAULT_STATE: &str = "/usr/bin/env STATE_DIRECTORY=";
 
 /// The block for the end of a proxy's configuration, as docs/appendix/dovecot-service.md tells an
