@@ -81,7 +81,7 @@ fn a_half_serves_and_moves_nobody_until_the_other_is_removed_by_force() {
     tier.expect(&["backend", "disable", &other], 75, WAY_OUT);
     assert!(session.is_answered());
 
-    let command = block("docs/guides/fencing.md", "bash", WAY_OUT);
+    let command = block("docs/guides/fencing.md", "bash", "remove --force");
     let command = command.replace("10.1.0.3", &tier.proxy(1));
     let words = Vec::from_iter(command.split_whitespace().skip(1));
     tier.expect(&words, 0, "reach no backend");
