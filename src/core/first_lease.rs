@@ -36,20 +36,35 @@ pub struct FirstLease {
     pub old: OldService,
     /// The other proxies whose RULES lines the old process has. Dovecot's director sends none.
     pub heard: BTreeSet<MemberId>,
+    /// The other one of two before the list has grown. No majority counts without it.
+    pub partner: Option<MemberId>,
 }
 
 /// Too few proxies run for a lease.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the new process would get no lease and end all sessions: fencing needs {needed} of the {proxies} proxies, and \
-     these are missing: {}. Start them, or take them out of the ring with `homing proxy remove` and out of the setting \
-     proxies. Or set director_fencing = false, if the storage tolerates two writers",
-    Vec::from_iter(.missing.iter().map(MemberId::to_string)).join(", ")
-)]
-pub struct NoLease {
-    missing: Vec<MemberId>,
-    needed: usize,
-    proxies: usize,
+pub enum NoLease {
+    /// They are no majority.
+    #[error(
+        "the new process would get no lease and end all sessions: fencing needs {needed} of the {proxies} proxies, and \
+         these are missing: {}. Start them, or take them out of the ring with `homing proxy remove` and out of the \
+         setting proxies. Or set director_fencing = false, if the storage tolerates two writers",
+        Vec::from_iter(.missing.iter().map(MemberId::to_string)).join(", ")
+    )]
+    Majority {
+        /// The proxies that were not found running.
+        missing: Vec<MemberId>,
+        /// How many must run.
+        needed: usize,
+        /// How many are listed.
+        proxies: usize,
+    },
+    /// See [`FirstLease::partner`].
+    #[error(
+        "the new process would get no lease and end all sessions: the setting proxies has grown, but {0} is missing \
+         and may be serving as one of two. Start or reconnect it. If it is switched off or reaches no backend, run \
+         `homing proxy remove --force {0}`"
+    )]
+    Partner(MemberId),
 }
 
 impl FirstLease {
@@ -60,9 +75,14 @@ impl FirstLease {
     /// The new process would get no lease.
     pub fn check<Running: Iterator<Item = MemberId>>(
         &self,
-        knock: impl FnOnce(Vec<MemberId>) -> Running,
+        knock: impl Fn(Vec<MemberId>) -> Running,
     ) -> Result<(), NoLease> {
         let needed = self.needed();
+        if let Some(partner) = self.partner.filter(|_| needed > 0)
+            && knock(vec![partner]).next().is_none()
+        {
+            return Err(NoLease::Partner(partner));
+        }
         let is_certain = |proxy: &MemberId| {
             *proxy == self.me || self.old == OldService::Leased && self.heard.contains(proxy)
         };
@@ -85,7 +105,7 @@ impl FirstLease {
             return Ok(());
         }
         missing.retain(|proxy| !running.contains(proxy));
-        Err(NoLease {
+        Err(NoLease::Majority {
             missing,
             needed,
             proxies: self.proxies.len(),
@@ -138,6 +158,7 @@ mod tests {
             has_voters: false,
             old,
             heard: heard.iter().copied().map(id).collect(),
+            partner: None,
         }
     }
 
@@ -181,10 +202,22 @@ mod tests {
     }
 
     #[test]
+    fn a_third_proxy_does_not_replace_the_other_one_of_two() {
+        let mut grown = upgrade(address, 3, Leased, &[2]);
+        grown.partner = Some(address(2));
+        assert_eq!(check(&grown, &[address(2)]), Ok(()));
+        assert_eq!(
+            check(&grown, &[address(3)]),
+            Err(NoLease::Partner(address(2)))
+        );
+    }
+
+    #[test]
     fn a_ring_of_names_without_voters_needs_every_proxy() {
         let whole = upgrade(name, 3, InRing, &[2, 3]);
         assert_eq!(check(&whole, &[name(2), name(3)]), Ok(()));
-        assert_eq!(check(&whole, &[name(2)]).unwrap_err().missing, [name(3)]);
+        let refusal = check(&whole, &[name(2)]).unwrap_err();
+        assert!(matches!(refusal, NoLease::Majority { missing, .. } if missing == [name(3)]));
         let mut one_hangs = upgrade(name, 3, InRing, &[2]);
         assert!(check(&one_hangs, &[name(2), name(3)]).is_err());
         one_hangs.has_voters = true;

@@ -19,7 +19,7 @@ use crate::user_hash::Template;
 use crate::users::Entry;
 use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Drain, MINOR};
+use homing_wire::ring::{Drain, MINOR, MemberId};
 
 /// One backend as lookups see it.
 #[derive(Clone, Debug)]
@@ -127,6 +127,8 @@ pub struct Snapshot {
     pub homes: HomesState,
     /// A neighbour's clock differed from this proxy's when it last had one. For the disk.
     pub clocks_differ: bool,
+    /// The other proxy of two, unless it is known to serve as no half. For the disk.
+    pub partner: Option<MemberId>,
 }
 
 /// How the ring is; what of a snapshot changes without the backends.

@@ -19,8 +19,7 @@ use super::user_hash::Template;
 use super::{TagId, Wall};
 use crate::locators::Locators;
 use homing_wire::identity::BackendId;
-use homing_wire::ring::Drain;
-use homing_wire::ring::PlacementRule;
+use homing_wire::ring::{Drain, MemberId, PlacementRule};
 
 /// What the proxy needs of the settings.
 #[derive(Clone, Debug)]
@@ -76,6 +75,7 @@ pub struct SnapshotBuilder {
     served_rules: Option<Arc<[PlacementRule]>>,
     locators: Locators,
     clocks_differ: bool,
+    partner: Option<MemberId>,
     /// What snapshots show of `backends`; `None`: they have changed since.
     shown: Option<Shown>,
     /// The hash rings that were made last, and what of.
@@ -129,6 +129,7 @@ impl SnapshotBuilder {
             served_rules: None,
             locators: Locators::default(),
             clocks_differ: false,
+            partner: None,
             shown: None,
             rings: Arc::default(),
             usable: Vec::new(),
@@ -280,6 +281,15 @@ impl SnapshotBuilder {
         is_new
     }
 
+    /// Sets [`Snapshot::partner`]. Returns whether that is a change.
+    pub(super) fn set_partner(&mut self, partner: Option<MemberId>) -> bool {
+        let is_new = std::mem::replace(&mut self.partner, partner) != partner;
+        if is_new {
+            self.shown = None;
+        }
+        is_new
+    }
+
     /// Sets [`Snapshot::clocks_differ`]. Returns whether that is a change.
     pub(super) fn set_clocks_differ(&mut self, differ: bool) -> bool {
         let is_new = std::mem::replace(&mut self.clocks_differ, differ) != differ;
@@ -401,6 +411,7 @@ impl SnapshotBuilder {
             home_records: Arc::clone(&self.home_records),
             homes: self.homes,
             clocks_differ: self.clocks_differ,
+            partner: self.partner,
         }
     }
 

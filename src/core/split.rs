@@ -22,6 +22,8 @@ pub struct Split {
     pub unreached: BTreeSet<MemberId>,
     /// The proxies that answer, and do not let this one in.
     pub rejections: BTreeMap<MemberId, Rejection>,
+    /// The proxy that may be serving as a half. No majority counts without it, also if the list has grown.
+    pub partner: Option<MemberId>,
     /// An authenticated majority refuses it, or it was removed, so it serves no clients.
     pub is_excluded: bool,
     /// The proxy at which an operator has removed this one.
@@ -41,16 +43,22 @@ impl Split {
         self.proxies > 1 && self.unreached.len() + 1 == self.proxies
     }
 
-    /// The missing proxies and both remedies, if the reached ones are no majority.
+    /// The missing proxies and both remedies, if the reached ones are no majority, or lack the partner.
     pub fn way_to_majority(&self) -> Option<String> {
         let first = self.unreached.first()?;
         let (them, each) = match self.unreached.len() {
             1 => ("it", first.to_string()),
             _ => ("them", "PROXY".to_owned()),
         };
-        (2 * self.unreached.len() >= self.proxies).then(|| {
+        let lacks_partner = self
+            .partner
+            .filter(|partner| self.proxies > 2 && self.unreached.contains(partner));
+        let half = lacks_partner.map_or_else(String::new, |partner| {
+            format!(", and {partner} may be serving as one of two")
+        });
+        (2 * self.unreached.len() >= self.proxies || lacks_partner.is_some()).then(|| {
             format!(
-                "this proxy does not reach {}. Start or reconnect {them}. For a proxy that is switched off or reaches \
+                "this proxy does not reach {}{half}. Start or reconnect {them}. For a proxy that is switched off or reaches \
                  no backend, run `homing proxy remove --force {each}`",
                 names(self.unreached.iter())
             )

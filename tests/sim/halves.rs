@@ -562,6 +562,37 @@ fn one_of_two_that_both_run_is_removed_without_force() {
 }
 
 #[test]
+fn a_restart_with_a_third_proxy_makes_no_majority_beside_a_half() {
+    for is_forced in [false, true] {
+        let mut world = calm(2);
+        world.add_host();
+        world.isolate(1);
+        world.pass(12 * SECOND);
+        for _ in 0..2 {
+            world.nodes[0].memory = Some(crate::past::save(&world, 0));
+            world.stop(0, false);
+            world.boot(0);
+            world.pass(SECOND);
+        }
+        world.boot(2);
+        assert_serving(&mut world, &[1], 100);
+        assert!(!world.may_relay(0) && !world.may_relay(2));
+        let split = world.nodes[0].process.as_ref().unwrap().ring.split();
+        assert!(split.way_to_majority().unwrap().contains("one of two"));
+
+        if is_forced {
+            world.stop(1, true);
+            assert_eq!(world.answer_to(0, world.forced_removal(1)), DONE);
+        } else {
+            world.blocked.clear();
+        }
+        world.pass(40 * SECOND);
+        assert_serving(&mut world, &[0, 2], 5);
+        assert_eq!(world.answer_to(2, TierCommand::Down(backend_ip(0))), DONE);
+    }
+}
+
+#[test]
 fn the_last_of_three_serves_after_two_forced_removals() {
     let mut world = calm(3);
     for n in [1, 2] {

@@ -386,6 +386,9 @@ impl Process {
         if options.fencing {
             ring.enable_fencing();
         }
+        if let Some(partner) = memory.and_then(|memory| memory.partner) {
+            ring.recall_partner(partner);
+        }
         let snapshot = Arc::clone(ring.snapshot());
         let core = || Core {
             tried: snapshot.generation,

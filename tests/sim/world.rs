@@ -349,6 +349,12 @@ impl World {
         self.nodes.push(Node::new(id, skew));
     }
 
+    /// Adds a host that is switched off. Each proxy lists it from its next start.
+    pub fn add_host(&mut self) {
+        self.add_node(self.proxy_id(self.options.proxies));
+        self.options.proxies += 1;
+    }
+
     pub fn skew(&mut self) -> i64 {
         let furthest = self.options.skew;
         let skew = self.rng.between(0, 2 * furthest);

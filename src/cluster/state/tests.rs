@@ -69,6 +69,15 @@ fn a_file_says_whether_clocks_differed() {
 }
 
 #[test]
+fn a_file_names_the_other_proxy_of_two() {
+    let file = golden("partner.state");
+    let saved = read(&file).unwrap();
+    let partner = saved.head.partner.map(|partner| partner.to_string());
+    assert_eq!(partner.as_deref(), Some("10.1.0.3:9090"));
+    assert_eq!(encode(&saved), std::fs::read(&file).unwrap());
+}
+
+#[test]
 fn a_file_with_a_paced_drain_opens_whole() {
     let saved = read(&golden("paced-drain.state")).unwrap();
     let drains = saved.drains.iter();

@@ -85,6 +85,7 @@ pub fn write_to(
     let mut out = Vec::new();
     let real = Head {
         clocks_differ: snapshot.clocks_differ,
+        partner: snapshot.partner,
         ..head.at(Wall(head.created.0.saturating_add_signed(behind)))
     };
     let mut encoder = Encoder::begin(&real, &mut out);

@@ -29,6 +29,7 @@ fn lab() -> Snapshot {
     Snapshot {
         home_records: Default::default(),
         clocks_differ: false,
+        partner: None,
         half: None,
         locators: Locators::default(),
         generation: 1,

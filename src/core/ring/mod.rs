@@ -232,6 +232,11 @@ impl Ring {
             .remember(backends, gone, clocks_differed, &mut self.tier);
     }
 
+    /// Takes the [`Snapshot::partner`] that was saved. After [`Ring::enable_fencing`], and before [`Input::Start`].
+    pub fn recall_partner(&mut self, partner: MemberId) {
+        self.tier.recall_partner(partner);
+    }
+
     /// Takes drains that were saved. Before [`Input::Start`]. What the ring says of them counts more.
     pub fn recall_drains(&mut self, saved: &[DrainLine]) {
         let (drains, mesh) = self.tier.change_drains();

@@ -88,6 +88,7 @@ impl Ring {
             proxies: mesh.listed().count(),
             unreached: mesh.unreached(),
             rejections: mesh.rejections(),
+            partner: self.tier.leases().partner(),
             is_excluded: self.is_excluded,
             removed_by: mesh.removals().remover_of(mesh.me()),
             mutual_removal: mesh.removals().rival_of(mesh.me()),

@@ -7,8 +7,8 @@ use thiserror::Error;
 
 use super::{
     BACKENDS, DOWN, DRAINS, FLUSHING, GONE, HEAD, Head, LAST, LISTED, Listed, MAGIC, MARKED,
-    MAX_SECTION, NO_DRAIN_WEIGHT, NO_WEIGHT, RISING, SKEW, STAMPED, Saved, SavedBackend, SavedUser,
-    USERS, VERSION,
+    MAX_SECTION, NO_DRAIN_WEIGHT, NO_WEIGHT, PARTNER, RISING, SKEW, STAMPED, Saved, SavedBackend,
+    SavedUser, USERS, VERSION,
 };
 use crate::Wall;
 use crate::backends::{MAX_BACKENDS, MAX_GONE};
@@ -211,6 +211,10 @@ impl Decoder {
                 head.clocks_differ = true;
                 Ok(())
             }
+            (PARTNER, Some(head)) => {
+                head.partner = Some(payload.member().ok_or("its other proxy is invalid")?);
+                Ok(())
+            }
             (USERS, _) => self.read_users(payload),
             (LAST, _) => {
                 let (Some(backends), Some(users)) = (payload.u32(), payload.u64()) else {
@@ -351,7 +355,7 @@ impl<'a> Payload<'a> {
             begun,
             moved,
             backend: BackendId::new(self.address()?),
-            proxy: MemberId::new(self.address()?, self.u16()?),
+            proxy: self.member()?,
             // Files of before end here.
             until: self.u64().unwrap_or(0),
             is_paced: self.u8() == Some(1),
@@ -391,6 +395,7 @@ impl<'a> Payload<'a> {
             master_user_separator: u8::try_from(separator.wrapping_sub(256)).ok(),
             listed: None,
             clocks_differ: false,
+            partner: None,
         })
     }
 
@@ -454,6 +459,10 @@ impl<'a> Payload<'a> {
         })
     }
 
+    fn member(&mut self) -> Option<MemberId> {
+        Some(MemberId::new(self.address()?, self.u16()?))
+    }
+
     fn mark(&mut self, backend: BackendId) -> Option<MarkLine> {
         let kind = match self.u8()? {
             0 => Kind::Auto,
@@ -464,7 +473,7 @@ impl<'a> Payload<'a> {
         };
         let weight = Some(self.u32()?).filter(|weight| *weight != NO_WEIGHT);
         let (at, version) = (self.u64()?, self.u64()?);
-        let by = MemberId::new(self.address()?, self.u16()?);
+        let by = self.member()?;
         Some(MarkLine {
             backend,
             version,

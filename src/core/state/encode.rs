@@ -4,13 +4,13 @@ use std::net::IpAddr;
 
 use super::{
     BACKENDS, DOWN, DRAINS, FLUSHING, GONE, HEAD, Head, LAST, LISTED, Listed, MAGIC, MARKED,
-    MAX_SECTION, NO_DRAIN_WEIGHT, NO_WEIGHT, RISING, SKEW, STAMPED, SavedBackend, SavedUser, USERS,
-    VERSION,
+    MAX_SECTION, NO_DRAIN_WEIGHT, NO_WEIGHT, PARTNER, RISING, SKEW, STAMPED, SavedBackend,
+    SavedUser, USERS, VERSION,
 };
 use crate::Wall;
 use homing_wire::health::{Kind, MarkLine};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::Drain;
+use homing_wire::ring::{Drain, MemberId};
 
 /// Users of one section: this many of them fit into [`MAX_SECTION`] even if each has a backend of its own.
 const SECTION_USERS: usize = 32 * 1024;
@@ -54,6 +54,9 @@ impl Encoder {
         }
         if head.clocks_differ {
             section(SKEW, out, |_| {});
+        }
+        if let Some(partner) = head.partner {
+            section(PARTNER, out, |out| member(partner, out));
         }
         Encoder {
             backends: 0,
@@ -232,10 +235,14 @@ fn write_drain(drain: &Drain, out: &mut Vec<u8>) {
     out.extend(drain.begun.to_le_bytes());
     out.extend(drain.moved.to_le_bytes());
     address(drain.backend.wire_form(), out);
-    address(drain.proxy.wire_form().ip(), out);
-    out.extend(drain.proxy.wire_form().port().to_le_bytes());
+    member(drain.proxy, out);
     out.extend(drain.until.to_le_bytes());
     out.extend(drain.is_paced.then_some(1));
+}
+
+fn member(proxy: MemberId, out: &mut Vec<u8>) {
+    address(proxy.wire_form().ip(), out);
+    out.extend(proxy.wire_form().port().to_le_bytes());
 }
 
 fn address(ip: IpAddr, out: &mut Vec<u8>) {

@@ -17,6 +17,7 @@
 //! | `DRAN` | any | drains: length of the rest u16, number u32, rate u32, state u32, weight before u32 (2³²−1: none), begun u64, users moved u64, address, the proxy that does it: address, port u16; and until when it is graceful u64 (0: it is not, and may be left out) |
 //! | `LIST` | any | `director_mail_servers` as last read: length of the rest u16, weight u32, address, tag text, host name text |
 //! | `SKEW` | 0 or 1 | none: a neighbour's clock differed from the writer's |
+//! | `PART` | 0 or 1 | the other proxy of two, which may be serving as a half: address, port u16 |
 //! | `USER` | any | groups: index of the backend among all u16, users u16, then for each user its hash u32 and when it was last refreshed u32, seconds since 1970 |
 //! | `LAST` | 1 | backends u32, users u64 |
 //!
@@ -48,7 +49,7 @@ use super::user_hash::Template;
 use super::{UserHash, Wall};
 use homing_wire::health::{Kind, MarkLine};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Drain, Stamps};
+use homing_wire::ring::{Drain, MemberId, Stamps};
 
 /// What a state begins with.
 pub const MAGIC: &[u8; 8] = b"HOMSTATE";
@@ -67,6 +68,7 @@ const FLUSHING: [u8; 4] = *b"FLSH";
 const DRAINS: [u8; 4] = *b"DRAN";
 const LISTED: [u8; 4] = *b"LIST";
 const SKEW: [u8; 4] = *b"SKEW";
+const PARTNER: [u8; 4] = *b"PART";
 const LAST: [u8; 4] = *b"LAST";
 
 const DOWN: u8 = 1;
@@ -93,6 +95,8 @@ pub struct Head {
     pub listed: Option<Vec<Listed>>,
     /// A neighbour's clock differed from the writer's, so the times of the state may be wrong.
     pub clocks_differ: bool,
+    /// See [`Snapshot::partner`](crate::snapshot::Snapshot::partner).
+    pub partner: Option<MemberId>,
 }
 
 impl Head {

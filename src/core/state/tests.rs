@@ -66,6 +66,7 @@ fn saved(n: u32) -> Saved {
                 weight: 100,
             }]),
             clocks_differ: n % 2 == 1,
+            partner: None,
         },
         backends: vec![
             backend([10, 0, 0, 1].into(), b"", None),

@@ -32,6 +32,8 @@ pub struct SavedRing {
     pub gone: Vec<(BackendId, Wall)>,
     /// A neighbour's clock differed when the backends were saved.
     pub clocks_differed: bool,
+    /// The other proxy of two, which may have been serving as a half.
+    pub partner: Option<MemberId>,
     /// Backends that were being drained.
     pub drains: Vec<Drain>,
     /// Suspended users, and tags that had failed over.
@@ -112,6 +114,9 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
     // Without a ring listener no other proxy can come.
     if settings.director_fencing && settings.own_member.is_some() {
         ring.enable_fencing();
+    }
+    if let Some(partner) = before.partner {
+        ring.recall_partner(partner);
     }
     ring.enable_rules(settings.placement_rules());
     ring.recall_rules(before.rules);

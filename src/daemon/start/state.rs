@@ -80,6 +80,7 @@ pub(super) fn head(settings: &Config) -> Head {
         master_user_separator: settings.auth_master_user_separator,
         listed: Some(listed(settings)),
         clocks_differ: false,
+        partner: None,
     }
 }
 
@@ -133,6 +134,7 @@ fn take(settings: &Config, mut saved: Saved, settled: Arc<AtomicBool>) -> SavedS
             backends: saved.backends,
             gone: saved.gone,
             clocks_differed: saved.head.clocks_differ,
+            partner: saved.head.partner,
             drains: saved.drains,
             ..SavedRing::default()
         },

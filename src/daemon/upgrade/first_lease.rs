@@ -38,6 +38,7 @@ pub(crate) fn check(ring: &Ring, permit: Permit, rules: &[RulesLine]) -> Result<
             .filter(|line| line.stance != Stance::Ended)
             .map(|line| line.proxy)
             .collect(),
+        partner: view.split.partner.filter(|_| view.proxies.len() > 2),
     };
     first_lease.check(|proxies| knock_at_all(proxies, &view))
 }

@@ -19,6 +19,7 @@ use libfuzzer_sys::fuzz_target;
 static SNAPSHOT: LazyLock<Snapshot> = LazyLock::new(|| Snapshot {
     home_records: Default::default(),
     clocks_differ: false,
+    partner: None,
     half: None,
     generation: 1,
     handshaked: true,

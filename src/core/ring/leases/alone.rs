@@ -149,6 +149,28 @@ impl Leases {
         Some(running.other)
     }
 
+    /// The proxy that may be serving as a half. Before the first contact that is the other one of two.
+    pub fn possible_half(&self, mesh: &Mesh) -> Option<MemberId> {
+        match &self.lease()?.partner {
+            Partner::None => other_of_two(mesh),
+            Partner::Stopped(_) => None,
+            Partner::Running(running) => Some(running.other),
+        }
+    }
+
+    /// Takes the [`Leases::possible_half`] of the state file, if the list has grown meanwhile.
+    ///
+    /// Of two proxies a start needs the other one anyway. An operator who no longer lists it has removed it, and the
+    /// list of a ring of names is that of its voters.
+    pub fn recall_partner(&mut self, other: MemberId, mesh: &mut Mesh) {
+        let is_other = other != mesh.me() && mesh.is_listed(other);
+        if is_other && mesh.listed().count() > 2 && !mesh.is_named() {
+            self.change_partner(mesh, |partner, mesh| {
+                *partner = Partner::Running(Partnership::new(other, false, mesh.now()));
+            });
+        }
+    }
+
     /// What the next process needs. `confirmed_hosts`: the hosts hash, unless a change is unconfirmed.
     pub fn save_partner(&self, confirmed_hosts: Option<u32>) -> Option<PartnerKnowledge> {
         let partner = &self.lease()?.partner;

@@ -51,8 +51,10 @@ impl TierState {
         self.leases.is_half() && self.unconfirmed.half.places_users()
     }
 
-    /// Puts the horizon, and whether this proxy is a half, into the next snapshot.
+    /// Puts the partner, the horizon, and whether this proxy is a half, into the next snapshot.
     pub fn show_partner(&mut self) {
+        let partner = self.leases.possible_half(&self.mesh);
+        self.is_stale |= self.builder.set_partner(partner);
         self.is_stale |= self.builder.set_horizon(self.leases.horizon());
         self.is_stale |= self.snapshot.half.is_some() != self.leases.is_half();
     }
@@ -117,6 +119,11 @@ impl TierState {
     /// The user table is being replaced by that of a ring.
     pub fn forbid_half(&mut self) {
         self.leases.forbid_half(&mut self.mesh);
+    }
+
+    /// Takes the partner of the state file.
+    pub fn recall_partner(&mut self, other: MemberId) {
+        self.leases.recall_partner(other, &mut self.mesh);
     }
 
     /// Returns what the next process needs. `has_held_moves`: its table will not show which users must wait.

@@ -57,6 +57,7 @@ fn ring() -> Snapshot {
         served_rules: None,
         home_records: Default::default(),
         clocks_differ: false,
+        partner: None,
         half: None,
         locators: Locators::default(),
         generation: 1,
