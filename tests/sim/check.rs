@@ -130,7 +130,8 @@ impl World {
     /// being confirmed stays for 30 s, one that is being moved for 32 s. One of two proxies expires nobody beyond their last contact.
     pub fn check_expiry(&mut self, n: usize) {
         // Who stands still does not sweep.
-        if self.bug.is_some() || self.options.faults.contains(&Fault::Pause) {
+        let has_paused = self.now < self.nodes[n].paused_until + 20 * SECOND;
+        if self.bug.is_some() || self.options.faults.contains(&Fault::Pause) || has_paused {
             return;
         }
         let wall = self.nodes[n].clocks(self.now).wall.0;

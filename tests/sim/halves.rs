@@ -391,6 +391,12 @@ fn half_seeds() {
     assert!(report.logins_succeed(), "too few users had sessions");
 }
 
+/// The GOODBYE comes right after a long split, when no grant to its sender is left.
+#[test]
+fn moves_wait_for_the_retransmissions_of_a_half_that_stops() {
+    assert_eq!(run(744, None, false).violation, None);
+}
+
 /// The search begins at a seed that is known to show the bug.
 fn assert_found(bug: Bug, first: u64) {
     let is_found = |&seed: &u64| {

@@ -145,7 +145,7 @@ impl Ring {
         changed.map_err(|_| CommandError::TooManyProxies)
     }
 
-    /// A proxy has stopped serving. What its kernel still retransmits is waited for.
+    /// A proxy has stopped serving, so nobody waits for the rest of its lease.
     pub(super) fn end_lease_of(&mut self, member: MemberId) {
         self.tier.release_partner(member);
         let now = self.tier.now().mono;
@@ -190,7 +190,10 @@ impl Ring {
         let me = self.tier.mesh.me();
         match line.value {
             Some(_) if subject == me => self.records.take(line, None, &mut self.tier),
-            Some(_) if subject == sender => self.tier.release_partner(sender),
+            Some(_) if subject == sender && self.tier.leases().partner() == Some(sender) => {
+                self.await_retransmissions(sender);
+                self.tier.release_partner(sender);
+            }
             // Without a majority this proxy may be the one that has missed a command.
             None if subject == sender
                 && self.tier.records().is_news(line)
@@ -208,8 +211,15 @@ impl Ring {
         if let Some(sender) = self.tier.mesh.member_at(id)
             && self.tier.goodbye_received(sender, next_call)
         {
+            self.await_retransmissions(sender);
             self.end_lease_of(sender);
         }
+    }
+
+    /// The partner has served until now. Moves wait for what its kernel still sends.
+    fn await_retransmissions(&mut self, partner: MemberId) {
+        let now = self.tier.now().mono;
+        self.roll_calls.grants_mut().has_served(partner, now);
     }
 
     /// Lets this proxy serve as a half if that is due. Commands that wait for the other proxy fail.

@@ -168,6 +168,17 @@ impl Grants {
         }
     }
 
+    /// A proxy has served until now, although its last grant may be long ago, as that of a half.
+    pub fn has_served(&mut self, proxy: MemberId, now: Mono) {
+        let ended = Grant {
+            last: now - LEASE,
+            last_ending: None,
+            is_presumed: false,
+        };
+        let grant = self.by_proxy.entry(fingerprint(proxy)).or_insert(ended);
+        grant.last = grant.last.max(ended.last);
+    }
+
     /// Enters this proxy in a roll call as `own`, and the holders of its grants that the line has not passed.
     pub fn sign(&mut self, call: &mut RollCall, own: RollEntry, now: Mono) {
         self.by_proxy
