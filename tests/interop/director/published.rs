@@ -249,7 +249,8 @@ fn here(block: &str, dovecot: &Dovecot, settings: &Path, address: Ipv4Addr) -> S
         .replace("10.1.0.2", &address.to_string())
         // The page says which limits of the unit it needs.
         .replace("client_limit = 20000", "client_limit = 2000");
-    assert!(!block.contains("/usr/"), "{block}");
+    let published = block.replace(NO_DEFAULT_STATE, "");
+    assert!(!published.contains("/usr/"), "{block}");
     block
 }
 

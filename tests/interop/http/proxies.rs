@@ -143,7 +143,7 @@ fn every_view_shows_the_logins_and_faults_of_two_proxies() {
     let other = &mut others[0];
     both_leave(&stage, other, &browser);
     other.stop();
-    says(&stage, &browser, "Partly: this proxy is alone");
+    says(&stage, &browser, "has stopped: this one is a majority");
     assert_eq!(probe(&stage, "/readyz"), 200);
 
     // It comes back with another health port, so the ring is whole and no votes are exchanged.

@@ -196,7 +196,8 @@ fn a_stale_answer_does_not_disturb_the_member_that_it_leads_to() {
     let [dialler, missing, right] = order;
     tier.dns
         .serve(&zone(&[(dialler, 11), (missing, 12), (right, 12)]));
-    let [dialler, right] = [tier.start(dialler, 11), tier.start(right, 12)];
+    let [dialler, right] = [(dialler, 11), (right, 12)]
+        .map(|(number, host)| tier.start_with(number, host, tier.unfenced_site(number)));
     wait_for_ring(&[&dialler, &right]);
     let stale_dials = || dialler.log().matches("the DNS answer is stale").count();
     let changes = || {
@@ -283,12 +284,12 @@ fn the_ring_works_through_nat_and_its_bytes_are_encrypted() {
 fn a_proxy_with_another_secret_or_an_unlisted_name_stays_out() {
     let mut tier = Cluster::new(&[1, 2, 3]);
     tier.dns.serve(&zone(&[(1, 11), (2, 12), (3, 13), (4, 14)]));
-    let first = tier.start(1, 11);
+    let first = tier.start_with(1, 11, tier.unfenced_site(1));
     // Idle connections from the members' network leave room for the members.
     let idle =
         |port| Vec::from_iter((0..140).map(|_| TcpStream::connect((address(11), port)).unwrap()));
     let _idle = [RING_PORT, HEALTH_PORT].map(idle);
-    let second = tier.start(2, 12);
+    let second = tier.start_with(2, 12, tier.unfenced_site(2));
     wait_for_ring(&[&first, &second]);
 
     fs::write(tier.path("other"), OTHER_SECRET).unwrap();
@@ -462,8 +463,9 @@ fn an_added_proxy_is_remembered_over_a_restart_and_an_upgrade_until_it_is_remove
     let mut tier = Cluster::new(&[1, 2]);
     let all = zone(&[(1, 11), (2, 12), (4, 14)]);
     tier.dns.serve(&all);
-    let first = tier.start(1, 11);
-    let mut second = tier.start_with(2, 12, tier.site(2).set("state_path", "\"\""));
+    // With fencing the voters are the list.
+    let first = tier.start_with(1, 11, tier.unfenced_site(1));
+    let mut second = tier.start_with(2, 12, tier.unfenced_site(2).set("state_path", "\"\""));
     wait_for_ring(&[&first, &second]);
     let refusal = first.command("ring add 10.88.0.14");
     let said = String::from_utf8_lossy(&refusal.stderr);
@@ -488,14 +490,14 @@ fn an_added_proxy_is_remembered_over_a_restart_and_an_upgrade_until_it_is_remove
         tier.start_with(
             4,
             14,
-            tier.site(4).set("director_servers", &servers(&[1, 2, 4])),
+            tier.unfenced_site(4).set("director_servers", &servers(&[1, 2, 4])),
         )
     };
     let fourth = start_fourth();
     wait_for_ring(&[&second, &fourth]);
     drop([second, fourth]);
-    let [first, fourth] = [tier.start(1, 11), start_fourth()];
-    let second = tier.start(2, 12);
+    let [first, fourth] = [tier.start_with(1, 11, tier.unfenced_site(1)), start_fourth()];
+    let second = tier.start_with(2, 12, tier.unfenced_site(2));
     wait_for_ring(&[&first, &second, &fourth]);
 
     let script = block("docs/guides/named-proxies.md", "bash", "proxy remove");

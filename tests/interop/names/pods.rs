@@ -114,6 +114,11 @@ impl Cluster {
         site.append("[[listener]]\ntype = \"ring\"\n[[listener]]\ntype = \"health\"\n")
     }
 
+    /// For a ring that begins without one of its names. With fencing the first start needs them all.
+    pub fn unfenced_site(&self, number: u8) -> Site {
+        self.site(number).set("director_fencing", "false")
+    }
+
     pub fn site_without_ring(&self, number: u8) -> Site {
         let volume = self.path(&format!("volume-{number}"));
         fs::create_dir_all(&volume).unwrap();

@@ -321,10 +321,14 @@ fn the_masters_sockets_decide_the_role_and_no_table_is_opened() {
 #[test]
 fn sockets_that_are_handed_over() {
     let text = format!("director_servers = \"10.1.0.2 10.1.0.3\"\n{BACKEND}");
-    let handed = Sockets::HandedOver(vec![HandedSocket {
-        kind: ListenerKind::Ring,
-        address: "10.1.0.3:9090".parse().ok(),
-    }]);
+    let socket = |kind, address: &str| HandedSocket {
+        kind,
+        address: address.parse().ok(),
+    };
+    let handed = Sockets::HandedOver(vec![
+        socket(ListenerKind::Ring, "10.1.0.3:9090"),
+        socket(ListenerKind::Health, "10.1.0.3:9092"),
+    ]);
     let loaded = parse(Path::new("t"), &text, &Lab, &handed).unwrap();
     assert_eq!(
         loaded.settings.own_member,

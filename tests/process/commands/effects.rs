@@ -91,7 +91,9 @@ fn a_held_backend_gets_users_although_its_check_fails_until_it_is_released() {
 
 #[test]
 fn a_kick_reaches_a_proxy_only_while_that_is_in_the_ring() {
-    let tier = Tier::builder().proxies(2).imap_backends(1).start();
+    // With fencing a removed proxy serves nobody.
+    let builder = Tier::builder().set("director_fencing", "false");
+    let tier = builder.proxies(2).imap_backends(1).start();
     let other = tier.proxy_ip(1).to_string();
     let kick_reaches = || {
         let mut session = tier.log_in(1, "ann");

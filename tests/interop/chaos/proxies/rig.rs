@@ -64,6 +64,7 @@ pub enum Health {
 }
 
 impl Spec {
+    /// A ring with `director_fencing = false`.
     pub const RING: Spec = Spec {
         proxies: 3,
         is_fenced: false,
@@ -79,7 +80,7 @@ impl Spec {
     pub const LONE: Spec = Spec {
         proxies: 1,
         health: Health::Off,
-        ..Spec::RING
+        ..Spec::FENCED
     };
 }
 
@@ -208,8 +209,8 @@ impl Rig {
             keys += &format!("director_servers = \"{}\"\n", proxies.join(" "));
             tables += &listener("ring", 9090);
         }
-        if spec.is_fenced {
-            keys += "director_fencing = true\n";
+        if !spec.is_fenced {
+            keys += "director_fencing = false\n";
         }
         if !spec.lets_logins_wait {
             keys += "mail_backend_wait = 0\n";
