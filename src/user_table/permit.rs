@@ -28,6 +28,8 @@ const FENCE: u64 = 1;
 const FOREVER: u64 = !FENCE;
 /// A lease that has long expired, at a time that no real one has.
 const EXCLUDED: u64 = 2 | FENCE;
+/// Another such lease.
+const AWAITED: u64 = 4 | FENCE;
 
 impl Default for Permit {
     fn default() -> Permit {
@@ -50,6 +52,17 @@ impl Permit {
     /// Whether [`Permit::exclude`] has come last.
     pub fn is_excluded(&self) -> bool {
         self.0.load(Ordering::Relaxed) == EXCLUDED
+    }
+
+    /// The process has just started, and expects its first lease. As [`Lapse::Fence`], but logins wait.
+    pub fn await_lease(&self) {
+        self.0.store(AWAITED, Ordering::Release);
+    }
+
+    /// Whether [`Permit::await_lease`] has come last.
+    #[inline]
+    pub fn is_awaited(&self) -> bool {
+        self.0.load(Ordering::Relaxed) == AWAITED
     }
 
     /// What applies now; `None`: the permit is valid.

@@ -13,6 +13,9 @@ const _: () = assert!(FENCED_SEND_LIMIT.as_nanos() <= RETRANSMIT.as_nanos());
 /// The two clocks are read one after the other. A smaller change of their difference is no suspend.
 const SUSPEND: i64 = 50_000_000;
 
+/// For how long after a start logins wait for the first lease. With a majority it comes within a second or two.
+const FIRST_LEASE_WAIT: u64 = 5 * Mono::SECOND;
+
 /// The ring thread's side of [`UserTable::permit`].
 pub(super) struct PermitKeeper {
     user_table: Arc<UserTable>,
@@ -22,6 +25,8 @@ pub(super) struct PermitKeeper {
     ahead: i64,
     /// The time between two turns that counts as a stall. `None`: no delay does.
     stall: Option<u64>,
+    /// Until when logins wait for the first lease, by [`clock::boot`]. 0: there has been one.
+    awaits_lease_until: u64,
 }
 
 /// Reads [`clock::boot`], and how far it is ahead of the monotonic clock at least.
@@ -45,6 +50,7 @@ impl PermitKeeper {
             began,
             ahead,
             stall: None,
+            awaits_lease_until: began + FIRST_LEASE_WAIT,
         };
         keeper.end_turn(permission);
         keeper
@@ -76,6 +82,9 @@ impl PermitKeeper {
                 let until = if is_paused { 0 } else { self.began + stall };
                 (until, Lapse::Pause, Some(stall))
             }
+            Permission::Leased(None) if self.began < self.awaits_lease_until => {
+                return self.user_table.permit.await_lease();
+            }
             Permission::Leased(until) => {
                 let until = until.map_or(0, |until| until.0.saturating_add_signed(self.ahead));
                 (until, Lapse::Fence, None)
@@ -86,6 +95,7 @@ impl PermitKeeper {
             }
         };
         self.stall = stall;
+        self.awaits_lease_until = 0;
         self.user_table.permit.set(until, lapse);
     }
 }

@@ -86,6 +86,10 @@ impl Login {
         if !self.session.awaits_place() {
             return;
         }
+        if context.placement.permit().is_awaited() {
+            self.undecided = Some(Undecided::Place);
+            return;
+        }
         if context
             .placement
             .dialer(&self.client.service.link)

@@ -176,6 +176,9 @@ impl Client {
         gate: &mut HomeGate,
         env: &mut RoutedContext<'_>,
     ) -> Result<Held, Unplaced> {
+        if env.placement.permit().is_awaited() {
+            return Err(Unplaced::Moving);
+        }
         if env.placement.dialer(&self.service.link).is_fenced() {
             return Err(Unplaced::Failed(FENCED.to_owned()));
         }

@@ -490,13 +490,17 @@ fn an_added_proxy_is_remembered_over_a_restart_and_an_upgrade_until_it_is_remove
         tier.start_with(
             4,
             14,
-            tier.unfenced_site(4).set("director_servers", &servers(&[1, 2, 4])),
+            tier.unfenced_site(4)
+                .set("director_servers", &servers(&[1, 2, 4])),
         )
     };
     let fourth = start_fourth();
     wait_for_ring(&[&second, &fourth]);
     drop([second, fourth]);
-    let [first, fourth] = [tier.start_with(1, 11, tier.unfenced_site(1)), start_fourth()];
+    let [first, fourth] = [
+        tier.start_with(1, 11, tier.unfenced_site(1)),
+        start_fourth(),
+    ];
     let second = tier.start_with(2, 12, tier.unfenced_site(2));
     wait_for_ring(&[&first, &second, &fourth]);
 

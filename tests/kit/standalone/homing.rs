@@ -231,12 +231,17 @@ impl Homing {
 
     /// Restarts it as an operator would, with the settings as they are now.
     pub fn stop_and_start(&mut self) {
-        self.signal(nix::sys::signal::Signal::SIGTERM);
-        let status = wait_end(&mut self.child);
-        assert!(status.success(), "{status:?}\n{}", self.log());
+        self.terminate();
         self.site.write();
         self.child = spawn(&self.site, self.site.command());
         self.wait_log("ready: ");
+    }
+
+    /// Stops it as an operator would. It can be started again.
+    pub fn terminate(&mut self) {
+        self.signal(nix::sys::signal::Signal::SIGTERM);
+        let status = wait_end(&mut self.child);
+        assert!(status.success(), "{status:?}\n{}", self.log());
     }
 
     pub fn login(&self) -> PathBuf {

@@ -87,6 +87,7 @@ fn a_setting_that_needs_an_upgrade_is_noted_at_every_proxy_until_it_is_in_force(
     let mut tier = Tier::builder()
         .proxies(2)
         .imap_backends(1)
+        .tcp_check(IMAP_BACKEND_PORT, "")
         .start_upgradable();
     let site = &tier.proxies[1].site;
     let listener = format!(

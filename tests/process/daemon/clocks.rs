@@ -132,9 +132,7 @@ fn a_proxy_that_returns_with_a_late_clock_leaves_a_disabled_backend_disabled() {
         tier.answer(0, &["backend", command, &backend]);
     }
     // A stop saves the state.
-    tier.proxies[1].stop_and_start();
-    tier.wait_for_ring();
-    tier.proxies[1].kill();
+    tier.proxies[1].terminate();
     tier.answer(0, &["backend", "disable", &backend]);
 
     let clocks = ShiftedClocks::new();

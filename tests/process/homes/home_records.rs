@@ -167,7 +167,8 @@ fn lost_records_stop_logins_until_a_backup_is_restored() {
 
 #[test]
 fn a_copy_of_the_state_directory_needs_another_proxy_and_a_lone_proxy_warns() {
-    let mut tier = TwoTags::start();
+    // With fencing one of two proxies does not start alone.
+    let mut tier = TwoTags::with(|builder| builder.set("director_fencing", "false"));
     tier.require_records("@x old\n");
     tier.expect(&["user", "home", "ann@x", "new"], 0, "");
     restart(&mut tier, |tier| {

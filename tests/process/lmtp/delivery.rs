@@ -355,7 +355,8 @@ fn an_upgrade_and_a_stop_let_a_delivery_finish() {
 
 #[test]
 fn a_proxy_that_stood_still_delivers_nothing_for_a_user_who_was_moved() {
-    let tier = lmtp_ring(3, 3).set("health_act", "false").start();
+    let builder = lmtp_ring(3, 3).set("director_fencing", "false");
+    let tier = builder.set("health_act", "false").start();
     let proxies = &tier.proxies;
     let mut client = connect(&tier);
     assert_eq!(envelope(&mut client, &["ann"]), ["250"]);
