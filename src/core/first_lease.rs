@@ -32,6 +32,8 @@ pub struct FirstLease {
     pub proxies: BTreeSet<MemberId>,
     /// A ring of names has its voters. Their first election needs every proxy.
     pub has_voters: bool,
+    /// The new process has a `state_path`. Without one the first voters wait for longer than its first lease lasts.
+    pub has_state: bool,
     /// How the old process serves.
     pub old: OldService,
     /// The other proxies whose RULES lines the old process has. Dovecot's director sends none.
@@ -65,6 +67,12 @@ pub enum NoLease {
          `homing proxy remove --force {0}`"
     )]
     Partner(MemberId),
+    /// See [`FirstLease::has_state`].
+    #[error(
+        "the new process would get no lease and end all sessions: named proxies need a state_path that they can write \
+         when they first get fencing. Set one. Or set director_fencing = false, if the storage tolerates two writers"
+    )]
+    State,
 }
 
 impl FirstLease {
@@ -78,6 +86,10 @@ impl FirstLease {
         knock: impl Fn(Vec<MemberId>) -> Running,
     ) -> Result<(), NoLease> {
         let needed = self.needed();
+        let needs_voters = self.me.is_named() && !self.has_voters && self.proxies.len() > 1;
+        if needed > 0 && needs_voters && !self.has_state {
+            return Err(NoLease::State);
+        }
         if let Some(partner) = self.partner.filter(|_| needed > 0)
             && knock(vec![partner]).next().is_none()
         {
@@ -156,6 +168,7 @@ mod tests {
             me: id(1),
             proxies: (1..=proxies).map(id).collect(),
             has_voters: false,
+            has_state: true,
             old,
             heard: heard.iter().copied().map(id).collect(),
             partner: None,
@@ -218,6 +231,11 @@ mod tests {
         assert_eq!(check(&whole, &[name(2), name(3)]), Ok(()));
         let refusal = check(&whole, &[name(2)]).unwrap_err();
         assert!(matches!(refusal, NoLease::Majority { missing, .. } if missing == [name(3)]));
+        let stateless = FirstLease {
+            has_state: false,
+            ..whole
+        };
+        assert_eq!(check(&stateless, &[name(2), name(3)]), Err(NoLease::State));
         let mut one_hangs = upgrade(name, 3, InRing, &[2]);
         assert!(check(&one_hangs, &[name(2), name(3)]).is_err());
         one_hangs.has_voters = true;

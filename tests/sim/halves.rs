@@ -568,6 +568,17 @@ fn one_of_two_that_both_run_is_removed_without_force() {
 }
 
 #[test]
+fn a_proxy_that_removes_itself_gets_an_answer() {
+    for proxies in [3, 4] {
+        let mut world = calm(proxies);
+        let removal = TierCommand::RemoveProxy(world.nodes[0].id);
+        assert_eq!(world.answer_to(0, removal), DONE);
+        assert_serving(&mut world, &[1, 2], 30);
+        assert!(!world.may_relay(0));
+    }
+}
+
+#[test]
 fn a_restart_with_a_third_proxy_makes_no_majority_beside_a_half() {
     for is_forced in [false, true] {
         let mut world = calm(2);

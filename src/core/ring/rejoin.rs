@@ -86,11 +86,8 @@ impl Ring {
         let remover = tier.mesh.removals().remover_of(tier.mesh.me());
         let notice = remover.map_or(Notice::Excluded, Notice::Removed);
         tier.mesh.log(Event::Notice(notice));
-        if std::mem::take(&mut self.has_removed_itself) {
-            for ticket in self.queue.take_pending() {
-                self.replies.send(ticket, Ok(()), &mut tier.mesh);
-            }
-        }
+        self.own_removal_confirmed();
+        let tier = &mut self.tier;
         if tier.leases().until(&tier.mesh).is_some() {
             return self.end_lease(table);
         }

@@ -147,7 +147,7 @@ pub(super) fn direct(
     }
     if let Some(before) = &mut origin.before {
         before
-            .require_lease(driver.ring())
+            .require_lease(driver.ring(), settings.state_path.is_some())
             .map_err(Refused::environment)?;
     }
     let apply = Rc::new(apply(

@@ -18,7 +18,12 @@ use homing_wire::upgrade::Permit;
 const KNOCK_LIMIT: Duration = Duration::from_secs(2);
 
 /// Checks that `ring` can get a lease, if it needs one. `permit` and `rules`: those of the old process.
-pub(crate) fn check(ring: &Ring, permit: Permit, rules: &[RulesLine]) -> Result<(), NoLease> {
+pub(crate) fn check(
+    ring: &Ring,
+    has_state: bool,
+    permit: Permit,
+    rules: &[RulesLine],
+) -> Result<(), NoLease> {
     let view = ring.view();
     if view.fencing.is_none() {
         return Ok(());
@@ -30,6 +35,7 @@ pub(crate) fn check(ring: &Ring, permit: Permit, rules: &[RulesLine]) -> Result<
         has_voters: ring
             .saved_votes()
             .is_some_and(|votes| votes.voters.is_some()),
+        has_state,
         old: old_service(
             permit,
             rules.first().is_some_and(|own| own.proxy == view.me),

@@ -204,11 +204,11 @@ impl ReceivedState {
     ///
     /// # Errors
     /// Too few proxies run. The old process was told.
-    pub fn require_lease(&mut self, ring: &Ring) -> Result<(), NoLease> {
+    pub fn require_lease(&mut self, ring: &Ring, has_state: bool) -> Result<(), NoLease> {
         let Some(permit) = self.old.permit.filter(|_| !is_fallback()) else {
             return Ok(());
         };
-        first_lease::check(ring, permit, &self.restored.ring.rules)
+        first_lease::check(ring, has_state, permit, &self.restored.ring.rules)
             .inspect_err(|why| self.old.refuse(&why.to_string()))
     }
 

@@ -99,6 +99,7 @@ impl Proxies {
             .unset("group")
             .set("auth_login_path", &format!("{auth:?}"))
             .set("director_user_expire", "\"60 s\"")
+            .set("director_fencing", "false")
             .set("cores", "1")
             .set("log_level", "\"info\"")
             .set("kick_service", "\"ipc\"")

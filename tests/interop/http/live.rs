@@ -284,7 +284,8 @@ fn double_placement(stage: &Stage, mut third: Director) {
 
 #[test]
 fn each_figure_follows_its_cause() {
-    let (stage, mut others) = Stage::in_ring("lookup_timeout = \"2 s\"\n");
+    let (stage, mut others) =
+        Stage::in_ring("lookup_timeout = \"2 s\"\ndirector_fencing = false\n");
     traffic(&stage);
     keep_alives(&stage);
     troubles_of_auth(&stage);

@@ -546,8 +546,14 @@ fn become_user(spec: &DirectorSpec) -> Vec<String> {
 /// What Homing needs where Dovecot's master hands the listeners over, and auth is in the master's
 /// own base_dir.
 fn service_settings(spec: &DirectorSpec) -> String {
+    // A fenced ring refuses a short expiry.
+    let fencing = if spec.seat.is_some() && spec.expire < 180 {
+        "director_fencing = false\n"
+    } else {
+        ""
+    };
     format!(
-        "director_mail_servers = \"{}\"\ndirector_user_expire = \"{} s\"\n{}",
+        "director_mail_servers = \"{}\"\ndirector_user_expire = \"{} s\"\n{fencing}{}",
         spec.backends,
         spec.expire,
         tables_of(&spec.director_settings).0

@@ -11,7 +11,8 @@ fn members(tier: &Tier) -> usize {
 
 #[test]
 fn a_proxy_without_fencing_is_removed_only_when_it_neither_has_nor_accepts_clients() {
-    let tier = Tier::builder().proxies(4).imap_backends(1).start();
+    let builder = Tier::builder().set("director_fencing", "false");
+    let tier = builder.proxies(4).imap_backends(1).start();
     let [own, drained, forced, unchecked] =
         [0, 1, 2, 3].map(|proxy| tier.proxy_ip(proxy).to_string());
     let port = RING_PORT.to_string();
@@ -45,17 +46,13 @@ fn a_drained_proxy_for_login_processes_is_removed_only_when_it_has_stopped() {
     let address = tier.proxy_ip(1).to_string();
     tier.answer(1, &["leave"]);
     tier.expect(&["proxy", "remove", &address], 75, "Stop it first");
-    tier.proxies[1].kill();
+    tier.proxies[1].terminate();
     tier.expect(&["proxy", "remove", &address], 0, "");
 }
 
 #[test]
 fn a_proxy_with_fencing_is_removed_while_it_serves() {
-    let tier = Tier::builder()
-        .proxies(3)
-        .imap_backends(1)
-        .set("director_fencing", "true")
-        .start();
+    let tier = Tier::builder().proxies(3).imap_backends(1).start();
     let _sessions = [0, 2].map(|proxy| tier.log_in(proxy, "ann"));
     tier.expect(&["proxy", "remove", &tier.proxy_ip(2).to_string()], 0, "");
 }

@@ -288,6 +288,7 @@ fn a_proxy_that_starts_with_other_rules_waits_until_the_last_session_has_ended()
 #[test]
 fn a_refused_file_that_boots_first_waits_for_the_others_or_for_an_operator() {
     let mut tier = Tier::builder()
+        .set("director_fencing", "false")
         .proxies(3)
         .imap_backends(3)
         .set_path("state_path", "state")
@@ -324,7 +325,11 @@ fn a_refused_file_that_boots_first_waits_for_the_others_or_for_an_operator() {
 
 #[test]
 fn a_proxy_that_waits_with_a_shorter_expiry_passes_all_users_on() {
-    let mut tier = Tier::builder().proxies(3).imap_backends(2).start();
+    let mut tier = Tier::builder()
+        .set("director_fencing", "false")
+        .proxies(3)
+        .imap_backends(2)
+        .start();
     tier.answer(0, &["backend", "weight", &tier.backend(1), "0"]);
     let mut users = Users::new("");
     assert_eq!(users.served_at(&tier), [0, 1, 2]);

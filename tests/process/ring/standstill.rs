@@ -24,7 +24,11 @@ fn busy(imap: SocketAddr, name: &str) -> Client {
 
 #[test]
 fn a_proxy_that_stood_still_relays_nothing_for_a_user_who_was_moved() {
-    let tier = Tier::builder().proxies(3).imap_backends(3).start();
+    let tier = Tier::builder()
+        .set("director_fencing", "false")
+        .proxies(3)
+        .imap_backends(3)
+        .start();
     let proxies = &tier.proxies;
     let [mut ann, mut ben] = ["ann", "ben"].map(|name| tier.log_in(2, name));
     let old = wait_for("proxy 0 knows the user", || tier.backend_of(0, "ann"));

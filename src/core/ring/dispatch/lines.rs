@@ -157,9 +157,7 @@ impl Ring {
             Command::Director(named) => tier.mesh.director_received(id, named),
             Command::Name(name) => tier.mesh.learn_name(&name),
             Command::Joined { proxy, number } => tier.mesh.joined_received(id, proxy, number),
-            Command::DirectorRemove(named) => {
-                _ = self.remove_member(named, self.tier.mesh.member_at(id), table)
-            }
+            Command::DirectorRemove(named) => self.removal_received(id, named, table),
             Command::Sync(sync) => {
                 if tier.sync_received(sync, table) {
                     self.become_synced(table);

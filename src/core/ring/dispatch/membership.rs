@@ -67,8 +67,31 @@ impl Ring {
         Ok(())
     }
 
+    /// Handles a received DIRECTOR-REMOVE. A fenced proxy that removes itself is never synced again, so its neighbours
+    /// confirm that by the same line.
+    pub(super) fn removal_received<T: Table>(&mut self, id: ConnId, named: MemberId, table: &T) {
+        let sender = self.tier.mesh.member_at(id);
+        if self.tier.has_fencing() {
+            if named == self.tier.mesh.me() {
+                self.own_removal_confirmed();
+            } else if sender == Some(named) && !self.tier.mesh.is_named() {
+                self.tier.mesh.send(id, &Command::DirectorRemove(named));
+            }
+        }
+        self.remove_member(named, sender, table);
+    }
+
+    /// Another proxy has removed this one. That completes the command of an operator who has asked for it here.
+    pub(in crate::ring) fn own_removal_confirmed(&mut self) {
+        if std::mem::take(&mut self.has_removed_itself) {
+            for ticket in self.queue.take_pending() {
+                self.replies.send(ticket, Ok(()), &mut self.tier.mesh);
+            }
+        }
+    }
+
     /// Removes another member, at a command here or at the line of `sender`. Returns false if it is not listed.
-    pub(super) fn remove_member<T: Table>(
+    fn remove_member<T: Table>(
         &mut self,
         member: MemberId,
         sender: Option<MemberId>,

@@ -135,7 +135,7 @@ fn users_that_come_together_cost_a_point_each_where_they_are_no_news() {
     let mut s = Scripted::started(&Setup::default());
     let conn = s.accept(31);
     let me = s.me(31);
-    let version = "VERSION\tdirector\t1\t9\thoming=20";
+    let version = "VERSION\tdirector\t1\t9\thoming=21";
     s.batch(conn, &[version, &me, OPTIONS, "DONE"]);
     let users = format!("USERS\t10.0.0.1\t{START}\t\"!!!!!!#!!!!!!$!!!!!!");
     assert_eq!(price(&mut s, conn, &[&users]), 0);

@@ -61,7 +61,7 @@ fn a_complete_ring_has_us_forget_what_is_remembered_and_no_login_of_now() {
     let mut s = Scripted::started(&Setup::default());
     s.pass(1);
     let joining = s.accept(31);
-    let (version, me) = (format!("{VERSION}\thoming=20"), s.me(31));
+    let (version, me) = (format!("{VERSION}\thoming=21"), s.me(31));
     s.batch(joining, &[&format!("{version}\tjoining"), &me, "DONE"]);
     let (old, new) = (s.user(5, 1, 20), s.user(6, 1, 0));
     s.batch(joining, &[&old, &new]);
@@ -162,7 +162,7 @@ fn who_joins_to_our_right_is_told_of_the_users_that_we_are_told_of_later() {
     for (joining, told) in [("\tjoining", 1), ("", 0)] {
         let mut s = Scripted::started(&Setup::default());
         let right = s.reached(33);
-        let (version, me) = (format!("{VERSION}\thoming=20{joining}"), s.me(33));
+        let (version, me) = (format!("{VERSION}\thoming=21{joining}"), s.me(33));
         s.batch(right, &[&version, &me]);
         s.awake(right);
         // DONE to a complete ring waits that long for a left.

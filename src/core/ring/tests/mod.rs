@@ -473,7 +473,7 @@ impl World {
             };
             let mut text = String::from_utf8(bytes).unwrap();
             if self.plain || self.dovecot == Some(node) || self.dovecot == Some(other) {
-                text = text.replace("\thoming=20", "");
+                text = text.replace("\thoming=21", "");
             }
             if let Some((held, words)) = self.held_back
                 && (held == other || held == node)

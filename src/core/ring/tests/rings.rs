@@ -463,7 +463,7 @@ fn written(world: &mut World, of: ConnId) -> String {
 fn nothing_plain_counts_once_tls_was_offered() {
     let (mut world, dialled, _) = demanding();
     // Somebody has put lines behind the first one, into the same read.
-    let lines = "VERSION\tdirector\t1\t9\thoming=20\ttls\nME\t127.0.0.2\t9090\t1\n\
+    let lines = "VERSION\tdirector\t1\t9\thoming=21\ttls\nME\t127.0.0.2\t9090\t1\n\
                  DIRECTOR\t10.9.9.9\t9090\nHOST-HAND-START\t1\nHOST-HAND-END\t1\nDONE\n";
     world.input(0, Input::Received(dialled, lines.as_bytes()));
     let ring = &mut world.nodes[0].ring;
@@ -476,7 +476,7 @@ fn nothing_plain_counts_once_tls_was_offered() {
     world.input(0, Input::Secured(dialled));
     let greeting = written(&mut world, dialled);
     assert!(
-        greeting.starts_with("VERSION\tdirector\t1\t9\thoming=20\tjoining\nME\t"),
+        greeting.starts_with("VERSION\tdirector\t1\t9\thoming=21\tjoining\nME\t"),
         "{greeting}"
     );
     world.input(
@@ -492,7 +492,7 @@ fn nobody_hears_of_the_ring_before_tls_was_chosen() {
     let greeting = written(&mut world, accepted);
     assert_eq!(greeting.lines().count(), 2, "{greeting}");
     world.input(0, Input::Secured(dialled));
-    let lines = "VERSION\tdirector\t1\t9\thoming=20\nME\t127.0.0.2\t9090\t1\n\
+    let lines = "VERSION\tdirector\t1\t9\thoming=21\nME\t127.0.0.2\t9090\t1\n\
                  DIRECTOR\t10.9.9.9\t9090\n";
     world.input(0, Input::Received(dialled, lines.as_bytes()));
     assert_eq!(world.nodes[0].ring.members().iter().count(), 3);
@@ -500,7 +500,7 @@ fn nobody_hears_of_the_ring_before_tls_was_chosen() {
     world.input(0, Input::Secured(accepted));
     let greeting = written(&mut world, accepted);
     assert!(
-        greeting.starts_with("VERSION\tdirector\t1\t9\thoming=20\tjoining\nME\t"),
+        greeting.starts_with("VERSION\tdirector\t1\t9\thoming=21\tjoining\nME\t"),
         "{greeting}"
     );
 }

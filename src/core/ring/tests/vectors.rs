@@ -275,7 +275,7 @@ fn recorded() -> Scripted {
 }
 
 /// A Homing proxy says one field more.
-const OWN_VERSION: &str = "VERSION\tdirector\t1\t9\thoming=20\tjoining";
+const OWN_VERSION: &str = "VERSION\tdirector\t1\t9\thoming=21\tjoining";
 
 /// The block of backends, as both proxies write it.
 const BLOCK: [&str; 5] = [

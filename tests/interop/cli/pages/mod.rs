@@ -23,7 +23,7 @@ use shown::{Form, Shown, commands, variants};
 const TOKEN: &str = "0123456789abcdef0123456789abcdef0123456789abcdef";
 
 /// What placeholders stand for, one after the other.
-const MEANT: [(&str, &str); 28] = [
+const MEANT: [(&str, &str); 26] = [
     (
         "doveconf -n -c FILE",
         "doveconf -n -c /etc/dovecot/dovecot.conf",
@@ -36,8 +36,6 @@ const MEANT: [(&str, &str); 28] = [
     ("restore FILE", "restore good.toml"),
     ("-f FIELD", "-f proxy"),
     ("--backend IP", "--backend 10.2.0.12"),
-    ("add ARGUMENTS", "add 10.2.0.12"),
-    (" BACKEND", " 10.2.0.12"),
     ("<base_dir>", "/run/dovecot"),
     ("<command>", "status"),
     ("USER", "ann"),

@@ -40,7 +40,7 @@ impl Secure {
         }
         let offer = String::from_utf8(offer).unwrap();
         assert!(
-            offer.starts_with("VERSION\tdirector\t1\t9\thoming=20\ttls\tjoining\n"),
+            offer.starts_with("VERSION\tdirector\t1\t9\thoming=21\ttls\tjoining\n"),
             "{offer}"
         );
         let mut ask = Vec::new();
@@ -100,7 +100,10 @@ fn a_joining_proxy_asks_inside_tls_for_thousands_of_users() {
     let (authority, ring) = (Authority::new(), Ring::new(40));
     let given = authority.give(ring.homing);
     let site = site(ring.homing, &[ring.other], &given, &authority.pem());
-    let homing = start(site.set("director_ring_tls_required", "false"));
+    let homing = start(
+        site.set("director_fencing", "false")
+            .set("director_ring_tls_required", "false"),
+    );
     let dir = tempfile::tempdir().unwrap();
     let [cert, key, ca] = write(dir.path(), &authority.give(ring.other), &authority.pem());
     let files = RingTls { cert, key, ca };

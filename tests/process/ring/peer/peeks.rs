@@ -47,7 +47,9 @@ impl Link {
 }
 
 fn start(running: usize) -> Tier {
+    // With fencing a joining proxy logs nobody in before its lease.
     let mut tier = Tier::builder()
+        .set("director_fencing", "false")
         .proxies(3)
         .imap_backends(2)
         .without_proxies();

@@ -3,7 +3,7 @@
 use super::*;
 use crate::ring::driver::Notice;
 
-const HOMING: &str = "VERSION\tdirector\t1\t9\thoming=20";
+const HOMING: &str = "VERSION\tdirector\t1\t9\thoming=21";
 const BLOCK: [&str; 5] = [
     "HOST-HAND-START\t1",
     "HOST\t10.0.0.1\t100",

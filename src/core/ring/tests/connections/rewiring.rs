@@ -2,7 +2,7 @@
 
 use super::*;
 
-const HOMING: &str = "VERSION\tdirector\t1\t9\thoming=20";
+const HOMING: &str = "VERSION\tdirector\t1\t9\thoming=21";
 
 fn introduce(s: &mut Scripted, conn: ConnId, n: u8) {
     let me = s.me(n);

@@ -114,7 +114,7 @@ fn a_silent_homing_neighbour_is_given_up_after_8_seconds() {
     let (mut s, _, right) = between();
     let left = s.accept(31);
     let me = s.me(31);
-    s.batch(left, &["VERSION\tdirector\t1\t9\thoming=20", &me, "DONE"]);
+    s.batch(left, &["VERSION\tdirector\t1\t9\thoming=21", &me, "DONE"]);
     s.round(left, right);
     s.say(left, "PONG");
     s.forget();
@@ -330,7 +330,7 @@ fn who_leaves_says_so_to_all() {
 /// A dialled proxy that says it is Homing, and is done; it answers no PING.
 fn homing_right(s: &mut Scripted, conn: ConnId) {
     let me = s.me(33);
-    s.batch(conn, &["VERSION\tdirector\t1\t9\thoming=20", &me, "DONE"]);
+    s.batch(conn, &["VERSION\tdirector\t1\t9\thoming=21", &me, "DONE"]);
 }
 
 #[test]
@@ -368,7 +368,7 @@ fn one_that_takes_many_users_in_is_left_to_it() {
     let mut s = Scripted::started(&Setup::default());
     let slow = s.reached(33);
     let me = s.me(33);
-    s.batch(slow, &["VERSION\tdirector\t1\t9\thoming=20", &me]);
+    s.batch(slow, &["VERSION\tdirector\t1\t9\thoming=21", &me]);
     let conn = s.ring.tier.mesh.connection_mut(slow);
     conn.pretend_queued(1 << 20);
     // Others are dialled while its handshake stands still.

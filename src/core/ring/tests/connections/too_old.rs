@@ -4,7 +4,7 @@ use super::*;
 use crate::members::Rejection;
 
 const OLD: &str = "VERSION\tdirector\t1\t9\thoming=16";
-const HOMING: &str = "VERSION\tdirector\t1\t9\thoming=20";
+const HOMING: &str = "VERSION\tdirector\t1\t9\thoming=21";
 
 fn greet(s: &mut Scripted, conn: ConnId, proxy: u8, version: &str) {
     let me = s.me(proxy);
