@@ -410,7 +410,7 @@ fn assert_found(bug: Bug, first: u64) {
 
 #[test]
 fn a_half_that_expires_a_user_is_found() {
-    assert_found(Bug::HalfExpiresUser, 26);
+    assert_found(Bug::HalfExpiresUser, 101);
 }
 
 #[test]
@@ -586,7 +586,9 @@ fn a_restart_with_a_third_proxy_makes_no_majority_beside_a_half() {
         world.isolate(1);
         world.pass(12 * SECOND);
         for _ in 0..2 {
-            world.nodes[0].memory = Some(crate::past::save(&world, 0));
+            let memory = crate::past::save(&world, 0);
+            assert_eq!(memory.partner, Some(world.nodes[1].id));
+            world.nodes[0].memory = Some(memory);
             world.stop(0, false);
             world.boot(0);
             world.pass(SECOND);

@@ -351,7 +351,9 @@ impl World {
 
     /// Adds a host that is switched off. Each proxy lists it from its next start.
     pub fn add_host(&mut self) {
-        self.add_node(self.proxy_id(self.options.proxies));
+        // Before the second process with the identity of another.
+        let n = self.options.proxies;
+        self.nodes.insert(n, Node::new(self.proxy_id(n), 0));
         self.options.proxies += 1;
     }
 

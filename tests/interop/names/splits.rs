@@ -231,17 +231,18 @@ fn only_a_command_at_the_majority_changes_the_voters() {
 #[test]
 fn a_proxy_stops_serving_only_while_an_authenticated_majority_refuses_it() {
     let (tier, _backend) = tier();
+    let unfenced = |number| proxy(&tier, number).set("director_fencing", "false");
     let [first, second, third] =
-        [1, 2, 3].map(|number| tier.start_with(number, 10 + number, proxy(&tier, number)));
+        [1, 2, 3].map(|number| tier.start_with(number, 10 + number, unfenced(number)));
     fs::write(tier.path("other"), "c41e88b05a7d4f2b9e6031d7a5c8f429\n").unwrap();
-    let other_secret = proxy(&tier, 4)
+    let other_secret = unfenced(4)
         .set("director_servers", &servers(&[1, 2, 4]))
         .set(
             "director_ring_secret_file",
             &format!("{:?}", tier.path("other")),
         );
     let mutual = tier.start_with(4, 14, other_secret);
-    let of_addresses = proxy(&tier, 5)
+    let of_addresses = unfenced(5)
         .set("director_servers", "\"10.88.0.2 10.88.0.3 10.88.0.15\"")
         .set("director_ring_secret_file", "\"\"");
     let unnamed = tier.start_with(5, 15, of_addresses);

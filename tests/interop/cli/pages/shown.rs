@@ -91,7 +91,7 @@ fn pages() -> Vec<PathBuf> {
     // What was true of a release.
     .filter(|path| !path.ends_with("CHANGELOG.md"))
     // Its commands have placeholders.
-    .filter(|path| !path.ends_with("findings.md"))
+    .filter(|path| !path.ends_with("docs/reference/findings.md"))
     .collect();
     // After their lookup of ann, a graceful command would wait for her sessions at Dovecot until its time is over.
     pages.sort_by_key(|path| (path.starts_with(root.join("docs/protocol")), path.clone()));
