@@ -127,7 +127,7 @@ pub struct Snapshot {
     pub homes: HomesState,
     /// A neighbour's clock differed from this proxy's when it last had one. For the disk.
     pub clocks_differ: bool,
-    /// The other proxy of two, unless it is known to serve as no half. For the disk.
+    /// The other proxy of two, if it may be serving as a half. For the disk.
     pub partner: Option<MemberId>,
 }
 

@@ -134,8 +134,8 @@ impl UserTable {
                 .follow_backends(&self.snapshot.load().backends, &snapshot.backends);
         }
         self.homes.follow_records(&snapshot);
-        self.snapshot.store(Arc::clone(&snapshot));
-        self.homes.published(&snapshot);
+        let before = self.snapshot.swap(Arc::clone(&snapshot));
+        self.homes.published(&snapshot, &before);
         self.generation.store(generation, Ordering::Release);
         for shard in &self.shards {
             drop(shard.lock());

@@ -46,6 +46,7 @@ impl World {
         }
         let disk = crate::node::Disk {
             memory: memory.as_ref(),
+            partner: node.saved_partner,
             records: node.records_file.as_deref(),
             homes: node.homes_file.as_deref(),
         };

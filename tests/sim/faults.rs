@@ -186,6 +186,10 @@ impl World {
             return false;
         };
         let at = self.nodes[n].at(n);
+        let snapshot = process.ring.snapshot();
+        if snapshot.handshaked {
+            self.nodes[n].saved_partner = snapshot.partner;
+        }
         self.nodes[n].dark = dark;
         self.nodes[n].paused_until = 0;
         for (id, side) in process.links.values().copied() {

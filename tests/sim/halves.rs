@@ -579,6 +579,17 @@ fn a_proxy_that_removes_itself_gets_an_answer() {
 }
 
 #[test]
+fn new_users_do_not_wait_for_the_lease_of_a_removed_proxy() {
+    for (proxies, at) in [(2, 0), (3, 0), (4, 0), (4, 1)] {
+        let mut world = calm(proxies);
+        let removal = TierCommand::RemoveProxy(world.nodes[1].id);
+        assert_eq!(world.answer_to(at, removal), DONE);
+        world.pass(3 * SECOND);
+        assert_places_users(&mut world, 0);
+    }
+}
+
+#[test]
 fn a_restart_with_a_third_proxy_makes_no_majority_beside_a_half() {
     for is_forced in [false, true] {
         let mut world = calm(2);
@@ -586,9 +597,6 @@ fn a_restart_with_a_third_proxy_makes_no_majority_beside_a_half() {
         world.isolate(1);
         world.pass(12 * SECOND);
         for _ in 0..2 {
-            let memory = crate::past::save(&world, 0);
-            assert_eq!(memory.partner, Some(world.nodes[1].id));
-            world.nodes[0].memory = Some(memory);
             world.stop(0, false);
             world.boot(0);
             world.pass(SECOND);
@@ -608,6 +616,45 @@ fn a_restart_with_a_third_proxy_makes_no_majority_beside_a_half() {
         world.pass(40 * SECOND);
         assert_serving(&mut world, &[0, 2], 5);
         assert_eq!(world.answer_to(2, TierCommand::Down(backend_ip(0))), DONE);
+    }
+}
+
+#[test]
+fn a_third_proxy_starts_while_one_of_two_restarts() {
+    for restarting in [0, 1] {
+        let mut world = calm(2);
+        world.add_host();
+        world.stop(restarting, false);
+        world.boot(2);
+        world.boot(restarting);
+        world.pass(45 * SECOND);
+        assert_serving(&mut world, &[0, 1, 2], 5);
+    }
+}
+
+#[test]
+fn a_restart_waits_for_a_partner_that_has_not_confirmed_its_removal() {
+    for is_forced in [false, true] {
+        let mut world = calm(2);
+        world.isolate(1);
+        assert!(world.give_command(0, TierCommand::RemoveProxy(world.nodes[1].id)));
+        world.pass(2 * SECOND);
+        world.stop(0, true);
+        world.boot(0);
+        assert_serving(&mut world, &[1], 60);
+        assert!(!world.may_relay(0));
+        let split = world.nodes[0].process.as_ref().unwrap().ring.split();
+        assert!(split.way_to_majority().unwrap().contains("--force"));
+
+        if is_forced {
+            world.stop(1, true);
+            assert_eq!(world.answer_to(0, world.forced_removal(1)), DONE);
+        } else {
+            world.blocked.clear();
+        }
+        world.pass(30 * SECOND);
+        assert_serving(&mut world, &[0], 5);
+        assert!(!world.may_relay(1));
     }
 }
 

@@ -53,6 +53,8 @@ pub struct Node {
     pub is_out_of_rotation: bool,
     /// What the next process finds on the disk.
     pub memory: Option<Memory>,
+    /// The partner that the state file names.
+    pub saved_partner: Option<MemberId>,
     pub records_file: Option<Vec<u8>>,
     pub homes_file: Option<Vec<u8>>,
     /// In a ring of names, once a process has been started here.
@@ -261,6 +263,7 @@ impl Node {
             stood_still: 0,
             is_out_of_rotation: false,
             memory: None,
+            saved_partner: None,
             records_file: None,
             homes_file: None,
             pod: None,
@@ -353,6 +356,7 @@ pub fn limits(options: &Options, now: Now) -> Limits {
 #[derive(Clone, Copy)]
 pub struct Disk<'a> {
     pub memory: Option<&'a Memory>,
+    pub partner: Option<MemberId>,
     pub records: Option<&'a [u8]>,
     pub homes: Option<&'a [u8]>,
 }
@@ -379,14 +383,16 @@ impl Process {
             let (backends, gone) = (&memory.backends, &memory.gone);
             proxy.recall(backends, gone, now.wall).unwrap();
         }
-        let mut ring = Ring::new(proxy, me, others.iter().copied(), limits, now).unwrap();
+        let partner = disk.partner.filter(|_| options.fencing && !me.is_named());
+        let others = others.iter().copied().chain(partner);
+        let mut ring = Ring::new(proxy, me, others, limits, now).unwrap();
         if let Some(memory) = memory {
             ring.recall_backends(&memory.backends, memory.gone.clone(), memory.clocks_differ);
         }
         if options.fencing {
             ring.enable_fencing();
         }
-        if let Some(partner) = memory.and_then(|memory| memory.partner) {
+        if let Some(partner) = partner {
             ring.recall_partner(partner);
         }
         let snapshot = Arc::clone(ring.snapshot());

@@ -7,7 +7,7 @@ use homing_core::state::{SavedBackend, SavedUser};
 use homing_core::users::shard_of;
 use homing_core::{UserHash, UserKey};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{MemberId, Stamps};
+use homing_wire::ring::Stamps;
 
 use crate::node::{Process, backend_ip};
 use crate::options::{Fault, MS, SECOND};
@@ -21,7 +21,6 @@ pub struct Memory {
     pub backends: Vec<SavedBackend>,
     pub gone: Vec<(BackendId, Wall)>,
     pub clocks_differ: bool,
-    pub partner: Option<MemberId>,
     users: Vec<(BackendId, SavedUser)>,
 }
 
@@ -54,7 +53,6 @@ impl Memory {
             backends: saved.collect(),
             gone: backends.gone().collect(),
             clocks_differ: process.ring.snapshot().clocks_differ,
-            partner: process.ring.snapshot().partner,
             users: users.collect(),
         }
     }

@@ -455,9 +455,9 @@ impl<M: Machine> RingIo<M> {
     }
 
     /// Tells health which state an operator has ordered. Health leaves that alone from then on, even if the command
-    /// changes nothing or has to wait.
+    /// changes nothing or has to wait. A half refuses the command at once.
     fn note_hand(&mut self, ticket: Ticket, request: &Request) {
-        if ticket.0 >= health::FIRST_TICKET {
+        if ticket.0 >= health::FIRST_TICKET || self.machine.ring().is_half() {
             return;
         }
         let (Some(handle), Request::Command(command)) = (&self.health, request) else {

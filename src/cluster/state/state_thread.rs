@@ -50,7 +50,7 @@ const MARKS_LIMIT: Duration = Duration::from_secs(2);
 pub struct Setup {
     /// The folder of `state_path`.
     pub store: Store,
-    /// The settings in force; the time in it does not count.
+    /// The settings in force, and the partner that the file names. The time in it does not count.
     pub head: Head,
     /// See [`super::SavedUsers::settled`].
     pub settled: Arc<AtomicBool>,
@@ -60,7 +60,7 @@ pub(super) enum Message {
     /// An operator has changed backends.
     Save(OnSaved),
     Reloaded,
-    /// The snapshot has records that are not on disk.
+    /// The snapshot has records, or a partner, that are not on disk.
     Records,
     PauseRequest(PauseRequest),
     Leave(Sender<()>),
@@ -181,6 +181,11 @@ impl Writer {
         loop {
             if self.has_disk_recovered() {
                 due = due.map(|_| clock::mono());
+            }
+            // A restart must wait for a new partner, and for no former one.
+            if self.user_table.snapshot().partner != self.setup.head.partner {
+                // The log and the status have the error.
+                let _ = self.write(false);
             }
             let pause = match self.save_records(false) {
                 true => CHECK_INTERVAL,
@@ -313,11 +318,13 @@ impl Writer {
     /// Writes the state file. `last`: the process ends.
     fn write(&mut self, last: bool) -> Result<(), SaveError> {
         // The file has users that we do not know yet, and nobody else may.
-        let joined = self.user_table.snapshot().handshaked;
-        if !joined || !self.setup.settled.load(Ordering::Acquire) {
+        let snapshot = self.user_table.snapshot();
+        if !snapshot.handshaked || !self.setup.settled.load(Ordering::Acquire) {
             tracing::debug!("state: not written, no ring was found yet");
             return Err(SaveError::NotJoined);
         }
+        // After a failure the interval or the disk's recovery brings the next attempt.
+        self.setup.head.partner = snapshot.partner;
         let begun = clock::mono();
         let head = self.setup.head.at(clock::wall());
         let store = &self.setup.store;

@@ -232,9 +232,15 @@ impl Ring {
             .remember(backends, gone, clocks_differed, &mut self.tier);
     }
 
-    /// Takes the [`Snapshot::partner`] that was saved. After [`Ring::enable_fencing`], and before [`Input::Start`].
+    /// Takes the [`Snapshot::partner`] that was saved, which must have been among the `others` of [`Ring::new`]. After
+    /// [`Ring::enable_fencing`], and before [`Input::Start`].
     pub fn recall_partner(&mut self, partner: MemberId) {
         self.tier.recall_partner(partner);
+    }
+
+    /// Whether this proxy serves as one of two without the other, and so refuses changes of backends.
+    pub fn is_half(&self) -> bool {
+        self.tier.leases().is_half()
     }
 
     /// Takes drains that were saved. Before [`Input::Start`]. What the ring says of them counts more.

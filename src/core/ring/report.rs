@@ -84,11 +84,16 @@ impl Ring {
     /// What keeps this proxy apart from others of its list.
     pub fn split(&self) -> Split {
         let mesh = &self.tier.mesh;
+        let leases = self.tier.leases();
+        // A start also waits for a partner that has not confirmed its removal.
+        let unlisted = leases
+            .partner()
+            .filter(|&partner| !mesh.is_listed(partner) && leases.is_fenced(mesh));
         Split {
-            proxies: mesh.listed().count(),
-            unreached: mesh.unreached(),
+            proxies: mesh.listed().chain(unlisted).count(),
+            unreached: mesh.unreached().into_iter().chain(unlisted).collect(),
             rejections: mesh.rejections(),
-            partner: self.tier.leases().partner(),
+            partner: leases.partner(),
             is_excluded: self.is_excluded,
             removed_by: mesh.removals().remover_of(mesh.me()),
             mutual_removal: mesh.removals().rival_of(mesh.me()),

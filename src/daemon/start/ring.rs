@@ -64,6 +64,12 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
             .flat_map(|voters| &voters.seats)
             .map(|seat| seat.member),
     );
+    // Without a ring listener no other proxy can come.
+    let has_fencing = settings.director_fencing && settings.own_member.is_some();
+    // It may be serving, so only a command removes it. A ring of names has its voters for that.
+    let partner = before
+        .partner
+        .filter(|&partner| has_fencing && !id(me).is_named() && partner != id(me));
     let now = Now {
         mono: clock::mono(),
         wall: clock::wall(),
@@ -96,7 +102,8 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
         others
             .map(|&address| id(address))
             .chain(added.map(SavedMember::id))
-            .chain(voters),
+            .chain(voters)
+            .chain(partner),
         limits(settings),
         now,
     )
@@ -111,11 +118,10 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
         known_names::learn(name);
         ring.learn_member_name(name);
     }
-    // Without a ring listener no other proxy can come.
-    if settings.director_fencing && settings.own_member.is_some() {
+    if has_fencing {
         ring.enable_fencing();
     }
-    if let Some(partner) = before.partner {
+    if let Some(partner) = partner {
         ring.recall_partner(partner);
     }
     ring.enable_rules(settings.placement_rules());

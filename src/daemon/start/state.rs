@@ -61,7 +61,10 @@ pub(super) fn kept(settings: &Config, saved: Option<Saved>) -> SavedState {
     let settled = Arc::new(AtomicBool::new(saved.is_none()));
     let setup = settings.state_store().map(|store| Setup {
         store,
-        head: head(settings),
+        head: Head {
+            partner: saved.as_ref().and_then(|saved| saved.head.partner),
+            ..head(settings)
+        },
         settled: Arc::clone(&settled),
     });
     let state = saved.map(|saved| take(settings, saved, settled));

@@ -201,16 +201,21 @@ impl Homes {
         let _ = self.wake_ring.set(wake);
     }
 
-    /// `wake` is called when a snapshot has records that are not on disk. Only the first call counts.
+    /// `wake` is called when a snapshot has records that are not on disk, or a new partner. Only the first call counts.
     pub fn attach_writer(&self, wake: Wake) {
         let _ = self.wake_writer.set(wake);
     }
 
-    /// Call it when `snapshot` is the one that lookups get.
-    pub(crate) fn published(&self, snapshot: &Snapshot) {
+    /// Call it when `snapshot` is the one that lookups get, in place of `before`.
+    pub(crate) fn published(&self, snapshot: &Snapshot, before: &Snapshot) {
         self.follow_partner(snapshot);
         self.waiters.wake_all();
-        if snapshot.records.has_unsaved() || snapshot.home_records.has_unsaved() {
+        // The state file is written only after the handshake.
+        let partner = |snapshot: &Snapshot| snapshot.partner.filter(|_| snapshot.handshaked);
+        if snapshot.records.has_unsaved()
+            || snapshot.home_records.has_unsaved()
+            || partner(snapshot) != partner(before)
+        {
             self.wake_writer.get().inspect(|wake| wake());
         }
     }

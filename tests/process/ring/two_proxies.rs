@@ -80,6 +80,11 @@ fn a_half_serves_and_moves_nobody_until_the_other_is_removed_by_force() {
     tier.expect(&["user", "move", "ann", &other, "--now"], 75, WAY_OUT);
     tier.expect(&["backend", "disable", &other], 75, WAY_OUT);
     assert!(session.is_answered());
+    let health = tier.answer(0, &["backend", "health", "--json"]);
+    assert!(
+        health.contains("in-service") && !health.contains("held"),
+        "{health}"
+    );
 
     let command = block("docs/guides/fencing.md", "bash", "remove --force");
     let command = command.replace("10.1.0.3", &tier.proxy(1));
@@ -116,7 +121,14 @@ fn after_a_goodbye_the_other_is_a_majority_and_fails_over() {
 #[test]
 fn a_start_without_the_other_names_it_and_serves_after_its_removal() {
     let (mut tier, _) = start();
+    let state = tier.proxies[1].site.path("state");
+    wait_until("the partner is saved", || state.exists());
     tier.proxies[0].kill();
+    // The setting is no way out.
+    let only_itself = format!("[\"{}\"]", tier.proxy(1));
+    tier.proxies[1]
+        .site
+        .change("director_servers", &only_itself);
     tier.proxies[1].start_again();
     let missing = tier.proxy(0);
     wait_status(&tier, 1, &[&missing, WAY_OUT]);

@@ -164,8 +164,7 @@ impl Ring {
                 }
             }
             Command::Goodbye(next_call) => self.goodbye_received(id, next_call),
-            Command::Roll(call)
-                if call.caller != tier.mesh.me() && !tier.leases().may_grant(call.caller) => {}
+            Command::Roll(call) if !tier.leases().passes_on(&call, &tier.mesh) => {}
             Command::Roll(call) if call.flags.is_reverse => {
                 let grants = self.roll_calls.grants_mut();
                 self.reverse_calls

@@ -88,9 +88,17 @@ impl Leases {
         });
     }
 
-    /// Whether this proxy signs a caller's roll calls. A third proxy gets no majority while the partner may be a half.
-    pub fn may_grant(&self, caller: MemberId) -> bool {
-        self.partner().is_none_or(|partner| partner == caller)
+    /// Whether this proxy counts in a caller's majority. It does in no third proxy's while the partner may be a half.
+    pub fn may_grant(&self, caller: MemberId, mesh: &Mesh) -> bool {
+        caller == mesh.me() || self.partner().is_none_or(|partner| partner == caller)
+    }
+
+    /// Whether this proxy passes a roll call on. That of a third proxy may be on its way to the partner, which can give
+    /// it a lease.
+    pub fn passes_on(&self, call: &RollCall, mesh: &Mesh) -> bool {
+        let is_in_ring = |partner| mesh.is_listed(partner) && !mesh.unreached().contains(&partner);
+        self.may_grant(call.caller, mesh)
+            || !call.flags.is_reverse && self.partner().is_some_and(is_in_ring)
     }
 
     /// A roll call has come whose caller may get a lease. It must be signed only behind the next snapshot.
@@ -149,25 +157,13 @@ impl Leases {
         Some(running.other)
     }
 
-    /// The proxy that may be serving as a half. Before the first contact that is the other one of two.
-    pub fn possible_half(&self, mesh: &Mesh) -> Option<MemberId> {
-        match &self.lease()?.partner {
-            Partner::None => other_of_two(mesh),
-            Partner::Stopped(_) => None,
-            Partner::Running(running) => Some(running.other),
-        }
-    }
-
-    /// Takes the [`Leases::possible_half`] of the state file, if the list has grown meanwhile.
-    ///
-    /// Of two proxies a start needs the other one anyway. An operator who no longer lists it has removed it, and the
-    /// list of a ring of names is that of its voters.
+    /// Takes the [`Leases::partner`] of the state file. No majority counts without it, whatever the list is now.
     pub fn recall_partner(&mut self, other: MemberId, mesh: &mut Mesh) {
-        let is_other = other != mesh.me() && mesh.is_listed(other);
-        if is_other && mesh.listed().count() > 2 && !mesh.is_named() {
-            self.change_partner(mesh, |partner, mesh| {
-                *partner = Partner::Running(Partnership::new(other, false, mesh.now()));
-            });
+        self.change_partner(mesh, |partner, mesh| {
+            *partner = Partner::Running(Partnership::new(other, false, mesh.now()));
+        });
+        if let Some(lease) = self.lease_mut() {
+            lease.begin(mesh.now().mono);
         }
     }
 

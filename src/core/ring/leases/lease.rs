@@ -116,15 +116,11 @@ pub(super) struct Lease {
 }
 
 impl Leases {
-    /// Switches fencing on, before any input. A proxy without others waits for nothing.
+    /// Switches fencing on, before any input.
     pub fn enable(&mut self, mesh: &mut Mesh) {
         let mut lease = Lease::default();
         lease.change_partner(mesh, |_, _| {});
-        lease.is_backed = lease.decides_alone;
-        lease.places_users = lease.decides_alone;
-        if !lease.decides_alone {
-            lease.leftovers_until = mesh.now().mono + RETRANSMIT;
-        }
+        lease.begin(mesh.now().mono);
         self.0 = Some(lease);
         mesh.standing_mut().require_majority();
     }
@@ -519,6 +515,15 @@ impl Leases {
 }
 
 impl Lease {
+    /// The process starts. A proxy without others waits for nothing.
+    pub(super) fn begin(&mut self, now: Mono) {
+        self.is_backed = self.decides_alone;
+        self.places_users = self.decides_alone;
+        if !self.decides_alone {
+            self.leftovers_until = now + RETRANSMIT;
+        }
+    }
+
     /// Whether the last roll call shows who is in the ring now.
     fn is_recent(&self, now: Mono) -> bool {
         self.decides_alone || now.duration_since(self.last_call) < RECENT

@@ -271,7 +271,10 @@ impl RollCalls {
         tier: &TierState,
     ) -> bool {
         let own = RollEntry {
-            proxy: signature(call, votes, &tier.mesh),
+            proxy: match tier.leases().may_grant(call.caller, &tier.mesh) {
+                true => signature(call, votes, &tier.mesh),
+                false => guest_fingerprint(&tier.mesh),
+            },
             attendance: match ending.is_empty() && !tier.switches().has_unsaved(tier.records()) {
                 true => Attendance::Present,
                 false => Attendance::Busy,

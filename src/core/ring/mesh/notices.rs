@@ -17,7 +17,7 @@ use homing_wire::ring::{Command, MemberId, RingLevel};
 /// The pause between two notices, and the time that each has. They go on, since that proxy may remove this one later.
 const PAUSE: Duration = Duration::from_secs(5);
 pub(super) const REMOVED: &str =
-    "it was removed from the ring: `homing proxy add` lets it in again";
+    "your proxy was removed from the ring: `homing proxy add` lets it in again";
 
 /// The saved removals, and the proxies that are told of them.
 #[derive(Debug, Default)]

@@ -55,9 +55,15 @@ impl TierState {
         self.rounds.begin(self.builder.backends(), &mut self.mesh);
     }
 
-    /// A backend or the list of proxies has changed. Asks the others whether they agree.
+    /// A backend has changed. Asks the others whether they agree.
     pub fn sync_ring(&mut self) {
         self.doubt_backends();
+        self.sync_proxies();
+    }
+
+    /// A proxy is removed. Asks the others whether they agree. New users need not wait for the rest of its lease, since
+    /// it has our backends.
+    pub fn sync_proxies(&mut self) {
         self.rounds
             .begin_for_change(self.builder.backends(), &mut self.mesh);
     }

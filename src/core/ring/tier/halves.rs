@@ -53,8 +53,7 @@ impl TierState {
 
     /// Puts the partner, the horizon, and whether this proxy is a half, into the next snapshot.
     pub fn show_partner(&mut self) {
-        let partner = self.leases.possible_half(&self.mesh);
-        self.is_stale |= self.builder.set_partner(partner);
+        self.is_stale |= self.builder.set_partner(self.leases.partner());
         self.is_stale |= self.builder.set_horizon(self.leases.horizon());
         self.is_stale |= self.snapshot.half.is_some() != self.leases.is_half();
     }
