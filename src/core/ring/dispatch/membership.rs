@@ -59,7 +59,7 @@ impl Ring {
             // The others leave us, and nothing changes here before they do.
             tier.mesh.log(Event::Ordered(Change::Removed(member)));
             tier.mesh.broadcast(&Command::DirectorRemove(member), None);
-            tier.sync_proxies();
+            tier.sync_change();
             self.has_removed_itself = true;
         } else if !self.remove_member(member, None, table) {
             return Err(CommandError::UnknownProxy);
@@ -107,7 +107,7 @@ impl Ring {
         let is_removed = self.tier.mesh.remove_member(member, sender);
         if is_removed {
             self.follow_mesh(table);
-            self.tier.sync_proxies();
+            self.tier.sync_change();
         }
         is_removed
     }
@@ -193,7 +193,7 @@ impl Ring {
         }
         self.follow_mesh(table);
         if has_removed {
-            self.tier.sync_proxies();
+            self.tier.sync_change();
         }
     }
 

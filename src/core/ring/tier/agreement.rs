@@ -58,12 +58,12 @@ impl TierState {
     /// A backend has changed. Asks the others whether they agree.
     pub fn sync_ring(&mut self) {
         self.doubt_backends();
-        self.sync_proxies();
+        self.sync_change();
     }
 
-    /// A proxy is removed. Asks the others whether they agree. New users need not wait for the rest of its lease, since
-    /// it has our backends.
-    pub fn sync_proxies(&mut self) {
+    /// Asks the others whether they agree with a change, and lets new users wait for no missing proxy. That is enough
+    /// for the removal of a proxy, which has our backends for the rest of its lease.
+    pub fn sync_change(&mut self) {
         self.rounds
             .begin_for_change(self.builder.backends(), &mut self.mesh);
     }
@@ -85,7 +85,7 @@ impl TierState {
     pub fn end_batch(&mut self) {
         if self.rounds.end_batch() {
             let has_only_commands = self.rounds.is_for_commands();
-            self.sync_ring();
+            self.sync_change();
             self.rounds
                 .set_for_commands(has_only_commands && !self.is_synced());
         }
