@@ -535,6 +535,25 @@ fn a_forced_removal_is_saved_and_ends_the_sessions_of_the_removed_proxy() {
 }
 
 #[test]
+fn a_proxy_that_is_added_to_a_lone_one_waits_for_its_moves() {
+    let mut world = calm(2);
+    world.stop(1, true);
+    assert_eq!(world.answer_to(0, world.forced_removal(1)), DONE);
+    world.pass(40 * SECOND);
+    let (user, move_back) = moved_user(&mut world);
+    world.options.kick_time = 3600 * SECOND;
+    assert_eq!(world.answer_to(0, move_back), DONE);
+    let addition = TierCommand::AddProxy(world.nodes[1].id);
+    assert_eq!(world.answer_to(0, addition), DONE);
+    world.boot(1);
+    world.pass(5 * SECOND);
+    assert_places_users(&mut world, 1);
+    let before = world.stats.answered;
+    world.login(1, 0, user);
+    assert_eq!(world.stats.answered, before);
+}
+
+#[test]
 fn of_two_that_have_removed_each_other_the_lower_stays() {
     let mut world = calm(2);
     world.isolate(1);

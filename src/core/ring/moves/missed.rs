@@ -138,7 +138,9 @@ impl UserMoves {
         tier: &mut TierState,
         table: &mut T,
     ) -> BackendId {
-        let Some(stamp) = line.stamp.filter(|_| tier.mesh.members().iter().len() > 1) else {
+        // With fencing a proxy that is added must learn of the moves that are held.
+        let has_readers = tier.has_fencing() || tier.mesh.members().iter().len() > 1;
+        let Some(stamp) = line.stamp.filter(|_| has_readers) else {
             self.log.remove(key);
             return line.to;
         };
