@@ -73,7 +73,8 @@ impl World {
     /// The proxies that serve unfenced, as this one says.
     fn unfenced_at(&self, node: usize) -> Vec<usize> {
         let ring = &self.nodes[node].process.as_ref().unwrap().ring;
-        let unfenced = ring.view().fencing.unwrap().unfenced;
+        let status = ring.view().fencing.unwrap();
+        let unfenced = [status.unfenced, status.directors].concat();
         let is_named = |other: &usize| unfenced.contains(&self.nodes[*other].id);
         (0..self.options.proxies).filter(is_named).collect()
     }

@@ -54,7 +54,8 @@ fn a_start_refuses_the_map_that_a_reload_has_refused_and_a_reload_names_changed_
 
 #[test]
 fn a_dispute_outlasts_the_other_proxy_until_the_maps_are_equal_or_one_is_confirmed() {
-    let mut tier = TwoTags::start();
+    // With fencing the proxy would be a half, at which each changed name waits.
+    let mut tier = TwoTags::with(|builder| builder.set("director_fencing", "false"));
     let new = "@x old\nann@x new\ndan@x new\n";
     fs::write(tier.path("map1"), new).unwrap();
     give(&tier.proxies[1], &["user-map", "--reload"]);

@@ -276,7 +276,10 @@ fn a_proxy_that_starts_with_other_rules_waits_until_the_last_session_has_ended()
 
     tier.answer(1, &["leave"]);
     write(&mut tier.proxies[1].site, DOMAIN, "example.org");
-    assert!(refusal(&tier, 1, &["reload"]).contains("still has clients"));
+    // For some seconds the killed process is the reason.
+    wait_until("its clients are the reason", || {
+        refusal(&tier, 1, &["reload"]).contains("still has clients")
+    });
     assert!(users.served_at(&tier).is_empty() && is_waiting(&tier));
     users.sessions.clear();
     wait_until("it opens", || !is_waiting(&tier));
