@@ -4,8 +4,9 @@ use std::fs::{self, OpenOptions, Permissions};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use homing_kit::clock::now;
 use homing_kit::imap_backend::{Backend, OFFER};
 use homing_kit::standalone::homing::run;
 use homing_kit::standalone::{Homing, Site, wait_until};
@@ -160,7 +161,7 @@ fn a_change_warns_if_the_disk_hangs_or_fails_and_health_goes_on() {
     fs::set_permissions(&fifo, Permissions::from_mode(0o666)).unwrap();
     give(&stage.homing, &["ban", "192.0.2.1", "--for", "1h"]);
     stage.backends[1].close_port();
-    let began = Instant::now();
+    let began = now();
     let said = weigh("80");
     assert!(said.contains(NOT_SAVED) && said.contains("5 s"), "{said}");
     assert!(began.elapsed() >= Duration::from_secs(5));
