@@ -83,6 +83,7 @@ impl DaemonHandles {
             reads_long_ranges: true,
             saves_changes: self.state_saver.is_attached(),
             forces_removals: true,
+            guards_backends: true,
             health_floor: Some(self.user_table.config().load().health_floor),
             is_mail_only: serves_only_mail(&self.user_table.config().load()),
             has_homes: !self.user_table.homes.is_idle(&self.user_table.snapshot()),
@@ -133,7 +134,14 @@ impl DaemonHandles {
         }
         let (certificates, crls) = (self.mail.tls.certificates.load(), self.mail.tls.crls.load());
         let without_fence_command = self.health.proxies_without_fence_command();
+        // A backend that fails as a whole is for the health checks to report.
+        let is_healthy = |backend| !failing.clone().any(|row| row.backend == backend);
+        let doveadm_ports = self.mail.backend_kicks.failing_ports();
+        let doveadm_failures = (doveadm_ports.iter())
+            .filter(|port| is_healthy(port.address.id()))
+            .filter_map(|port| Some((port.address, port.failure.as_ref()?.to_string())));
         Facts {
+            doveadm_failures: doveadm_failures.collect(),
             has_left: self.mail.presence.is_open() == Some(false),
             serves_lookups: self.cores.connections() > 0,
             map_refusal: self.user_map.status().refusal,

@@ -34,6 +34,8 @@ pub struct Features {
     pub saves_changes: bool,
     /// `DIRECTOR-REMOVE` has the argument `force`.
     pub forces_removals: bool,
+    /// The daemon knows the [probes](crate::probe), and can vacate a backend before its removal.
+    pub guards_backends: bool,
     /// The daemon's `health_floor`.
     pub health_floor: Option<u32>,
     /// The daemon serves mail clients, and has no listener for Dovecot's processes.

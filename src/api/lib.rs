@@ -23,6 +23,7 @@
 //! | [`names`] | the names of named backends and proxies |
 //! | [`sandbox`] | which layers of the sandbox are in force |
 //! | [`test_login`] | the logins of `homing check --login` |
+//! | [`probe`] | connections that test backends |
 //! | [`attacks`] | accounts under a brute force attack |
 //! | [`rows`] | the rows of lists |
 //! | [`session_count`] | sessions that a command is about to end |
@@ -60,6 +61,7 @@ pub mod names;
 pub mod operator;
 pub mod outcome;
 pub mod plan;
+pub mod probe;
 pub mod process;
 pub mod request_line;
 pub mod requests;

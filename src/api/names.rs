@@ -20,7 +20,7 @@ pub struct Names {
 }
 
 /// A name as an operator has written it. Its JSON keeps a final dot, which turns the search domains off.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct WrittenName(pub DnsName);
 
 impl Serialize for WrittenName {

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use crate::answer_encoding::AnswerEncoding;
 use crate::homes::RingHomes;
 use crate::move_rates::MoveRates;
+use crate::probe::Probe;
 use crate::requests::{ApiError, ApiResult, BanEnded, Completed, RingSessions, RingWhy};
 use crate::ring_report::{Answers, proxy_name};
 use crate::tier::{
@@ -36,6 +37,8 @@ pub enum Outcome<Reply> {
     UserTagOf(String),
     /// The tier must be judged. The reply is a [`Verdict`](crate::verdict::Verdict), which callers may share.
     Verdict,
+    /// Backends must be connected to. The reply is [`ProbedPorts`](crate::probe::ProbedPorts).
+    Probe(Probe),
 }
 
 impl<Reply: Serialize> Outcome<Reply> {
@@ -47,6 +50,7 @@ impl<Reply: Serialize> Outcome<Reply> {
             Outcome::Query(query) => Outcome::Query(query),
             Outcome::UserTagOf(user) => Outcome::UserTagOf(user),
             Outcome::Verdict => Outcome::Verdict,
+            Outcome::Probe(probe) => Outcome::Probe(probe),
         }
     }
 }

@@ -34,6 +34,7 @@ use crate::operator::users::{KickBody, KickUser, Kicked, MoveBody, MoveUser, Mov
 use crate::operator::why::ExplainUser;
 use crate::operator::{Conversation, Operation};
 use crate::outcome::Outcome;
+use crate::probe::{ProbeBackend, ProbeDoveadm, ProbedPorts};
 use crate::process::{ProcessStatus, Reload, ShowProcess, Upgrade};
 use crate::ring_report::RingReport;
 use crate::sandbox::{Sandbox, ShowSandbox};
@@ -158,6 +159,10 @@ requests! {
         "Gives a tag to its standby. All sessions at its primaries end before one begins there.";
     OverruleFence -> Completed: Post "/api/v1/backends/{address}/overrule",
         "Lets health move the users of a failed backend without the fence command. The backend must be unable to write.";
+    ProbeBackend -> ProbedPorts: Post "/api/v1/backends/{address}/probe",
+        "Connects to a backend as logins would, and sends no password. It need not be listed, so this needs an admin token.";
+    ProbeDoveadm -> ProbedPorts: Post "/api/v1/doveadm/probe",
+        "Logs in at the doveadm port of each backend in service.";
     RingSessions -> RingReport: Get "/api/v1/ring/sessions" ? [USER, BACKEND, LIMIT_EACH],
         "Sessions of mail clients at all proxies of the ring. Names the proxies that have not responded within 3 s.";
     RingWhy -> RingReport: Get "/api/v1/ring/why" ? [USER, LOCAL],
@@ -213,13 +218,13 @@ pub type ReadOperation = fn(&Arguments) -> Result<AnyOperation, Problem>;
 operations! {
     ChangeBackend -> Done {
         BackendAdd: Put "/api/v1/backends/{address}", ChangeBackend::read_add,
-            "Adds a backend, or changes its weight. Responds when all proxies know.",
+            "Adds a backend that passes a probe, or changes its weight. Responds when all proxies know.",
             .body(schema::<NewBackend>);
         BackendUpdate: Patch "/api/v1/backends/{address}", ChangeBackend::read_weight,
             "Changes the weight of a known backend.",
             .body(schema::<NewWeight>);
-        BackendRemove: Delete "/api/v1/backends/{address}", |args| ChangeBackend::read(args, BackendChange::Remove),
-            "Removes a backend.";
+        BackendRemove: Delete "/api/v1/backends/{address}", |args| ChangeBackend::read(args, BackendChange::MoveAndRemove),
+            "Disables a backend, moves its users, and removes it. Fails while users are left.";
         BackendUp: Post "/api/v1/backends/{address}/up",
             |args| ChangeBackend::read(args, BackendChange::Up { release: false }),
             "The backend gets new users again.";
@@ -333,6 +338,8 @@ impl ApiRequest {
                 ApiRequest::RingHomes(_)
                     | ApiRequest::ReadTrace(_)
                     | ApiRequest::FindTestSession(_)
+                    | ApiRequest::ProbeBackend(_)
+                    | ApiRequest::ProbeDoveadm(_)
             )
     }
 }

@@ -69,11 +69,13 @@ mod upgrade;
 mod worker;
 
 pub use backend::kicks::{BackendKicks, DoveadmAccess, DoveadmDial, ReturnCheck, tag_of};
+pub use backend::probed::{ProbeFailure, Probed};
 pub use limits::{banned, session_limit};
 pub use listen::maintenance;
 pub use listen::test_logins::TestLoginError;
 pub use mail_proxy::MailProxy;
 pub use metrics::{counts, login_times};
+pub use probes::new_backend::NewBackend;
 pub use upgrade::SessionTransfer;
 
 use std::io;

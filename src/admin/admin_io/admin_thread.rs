@@ -48,6 +48,8 @@ pub enum Message {
     Sessions(Ticket, Whose, Result<SessionCount, Uncounted>),
     /// How long lookups and logins took.
     Counted(Ticket, Vec<HistogramRow>),
+    /// The reply to a probe of backends.
+    Probed(Ticket, Response),
     /// What `user_map` says of a user, and what has waited for that.
     Tag(Ticket, Box<(UserTag, AwaitsTag)>),
     /// The state thread has written the file, or has failed to.
@@ -220,6 +222,7 @@ impl AdminIo {
                     self.jobs.cores_have_answered();
                     self.complete(ticket, Response::Histograms(rows));
                 }
+                Message::Probed(ticket, response) => self.complete(ticket, response),
                 Message::Tag(ticket, found) => self.tag_found(ticket, &found.0, found.1),
                 Message::Saved(result) => self.save_ended(result),
                 Message::Failed(ticket) => self.failed(ticket),

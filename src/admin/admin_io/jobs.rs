@@ -6,10 +6,13 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::admin_thread::Message;
+use super::handlers::probes;
 use super::setup::{Configured, Count, Setup};
 use crate::DaemonHandles;
 use homing_api::answer_encoding::AnswerEncoding;
-use homing_api::{UserList, Whose, rows};
+use homing_api::probe::Probe;
+use homing_api::requests::ApiError;
+use homing_api::{Response, UserList, Whose, rows};
 use homing_cluster::messages::ring;
 use homing_core::ring::Ticket;
 use homing_os::clock;
@@ -28,6 +31,8 @@ const ASKS_MAX: usize = 2;
 
 /// Reports for the ring that are made at a time. Each takes milliseconds.
 const REPORTS_MAX: usize = 16;
+/// Probes of backends at a time, as when a script adds a rack. Each takes a thread for some seconds.
+const PROBES_MAX: usize = 64;
 /// Users in all lists that are being made or written: 64 MiB. One list may be larger, alone.
 const LISTED_MAX: usize = 4 << 20;
 
@@ -49,6 +54,8 @@ pub(super) struct Jobs {
     asks_waiting: VecDeque<(Ticket, Option<usize>)>,
     /// Each thread that makes a report holds a clone.
     reporters: Arc<()>,
+    /// Each thread that probes backends holds a clone.
+    probes: Arc<()>,
 }
 
 impl Jobs {
@@ -67,6 +74,7 @@ impl Jobs {
             asks: 0,
             asks_waiting: VecDeque::new(),
             reporters: Arc::default(),
+            probes: Arc::default(),
         }
     }
 
@@ -180,6 +188,21 @@ impl Jobs {
         if let Err(error) = spawned {
             tracing::error!("cannot start the thread admin-report: {error}");
         }
+    }
+
+    /// [`Message::Probed`] follows, or [`Message::Failed`].
+    pub(super) fn probe(&self, ticket: Ticket, probe: Probe) {
+        let reply = move |result| Message::Probed(ticket, Response::Api(result));
+        if Arc::strong_count(&self.probes) > PROBES_MAX {
+            let busy = ApiError::TryAgain("too many probes are running".to_owned());
+            return self.mailbox.send(reply(Err(busy)));
+        }
+        let (daemon, running) = (Arc::clone(&self.daemon), Arc::clone(&self.probes));
+        self.begin("admin-probe", Message::Failed(ticket), move || {
+            let ports = probes::run(&probe, &daemon);
+            drop(running);
+            reply(ports.map(|ports| serde_json::json!(ports)))
+        });
     }
 
     /// Reads the settings; [`Message::Configured`] follows. A question that comes meanwhile waits for the next read.

@@ -31,6 +31,10 @@ impl AdminIo {
             Ok(Outcome::Query(query)) => self.ask_ring(id, query),
             Ok(Outcome::UserTagOf(user)) => self.find_tag(id, user.as_bytes(), AwaitsTag::Request),
             Ok(Outcome::Verdict) => self.show_verdict(id),
+            Ok(Outcome::Probe(probe)) => {
+                let ticket = self.ticket(id);
+                self.jobs.probe(ticket, probe);
+            }
             Err(error) => self.respond(id, Response::Api(Err(error))),
         }
     }

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::Operation;
 use super::conversation::Conversation;
 use super::drain::{DrainBody, Pace};
+use super::guards;
 use super::restore::RestoredStep;
 use super::sessions::Ended;
 use crate::Response;
@@ -18,6 +19,7 @@ use crate::http::addresses::{explicit_name, listed_name};
 use crate::http::{Arguments, Document, Problem};
 use crate::in_service::{left_without, tags_in_service, takes_users};
 use crate::names::WrittenName;
+use crate::probe::ProbeBackend;
 use homing_wire::admin::{Command, DrainRow, MAX_WEIGHT, Reply, Weight};
 use homing_wire::identity::BackendId;
 
@@ -43,6 +45,9 @@ pub enum BackendChange {
         tag: Option<String>,
         /// `None`: the present weight, or 100.
         weight: Option<u32>,
+        /// Refuses a new backend that would get users and fails a probe.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        probes: bool,
     },
     /// Changes the weight of a known backend.
     Weight(u32),
@@ -55,6 +60,8 @@ pub enum BackendChange {
     Down,
     /// Removes the backend, and forgets its users.
     Remove,
+    /// Disables the backend, moves its users, and removes it if none is left.
+    MoveAndRemove,
     /// Keeps the backend as it is, whatever its health.
     Hold,
     /// Leaves the backend to its health checks.
@@ -85,6 +92,9 @@ pub struct NewBackend {
     pub weight: Option<u32>,
     /// The backend's tag; without: none, or the one that it has.
     pub tag: Option<String>,
+    /// Adds the backend without a probe.
+    #[serde(default)]
+    pub force: bool,
 }
 
 /// Another weight.
@@ -141,8 +151,18 @@ impl Operation for ChangeBackend {
 
     async fn run<C: Conversation>(&self, proxy: &mut C) -> Result<Self::Reply, C::Fault> {
         let backend = self.backend;
+        if let Some(refusal) = self.guard(proxy).await? {
+            return Ok(Done {
+                address: backend.to_string(),
+                ended: Ended::of(refusal),
+                tags_without_backend: Vec::new(),
+                not_saved: None,
+            });
+        }
         let command = match self.change.clone() {
-            BackendChange::Add { name, tag, weight } => {
+            BackendChange::Add {
+                name, tag, weight, ..
+            } => {
                 let tag = tag.as_ref().filter(|tag| !tag.is_empty()).map(Into::into);
                 Command::HostSet(Weight {
                     backend,
@@ -159,7 +179,7 @@ impl Operation for ChangeBackend {
             }),
             BackendChange::Up { release } => return up(proxy, backend, release).await,
             BackendChange::Down => Command::HostDown(backend),
-            BackendChange::Remove => Command::HostRemove(backend),
+            BackendChange::Remove | BackendChange::MoveAndRemove => Command::HostRemove(backend),
             BackendChange::Hold => Command::HealthHold(backend),
             BackendChange::Release => Command::HealthRelease(backend),
             BackendChange::Drain {
@@ -188,6 +208,23 @@ impl Operation for ChangeBackend {
 }
 
 impl ChangeBackend {
+    /// Takes the steps that come before the change. Returns the refusal, if there is one.
+    async fn guard<C: Conversation>(&self, proxy: &mut C) -> Result<Option<Response>, C::Fault> {
+        match self.change.clone() {
+            BackendChange::Add {
+                name,
+                tag,
+                weight,
+                probes,
+            } if probes && weight != Some(0) => {
+                let address = self.backend;
+                guards::probe_new(proxy, ProbeBackend { address, name, tag }).await
+            }
+            BackendChange::MoveAndRemove => guards::vacate(proxy, self.backend).await,
+            _ => Ok(None),
+        }
+    }
+
     pub(crate) fn read(args: &Arguments, change: BackendChange) -> Result<Self, Problem> {
         let backend = args.backend()?;
         Ok(ChangeBackend { backend, change })
@@ -200,13 +237,18 @@ impl ChangeBackend {
             Some(name) => BackendId::of_name(name),
             None => BackendId::new(args.address()?),
         };
-        let NewBackend { weight, tag } = args.document()?;
+        let NewBackend { weight, tag, force } = args.document()?;
         if tag.iter().any(|tag| tag.contains(['@', '\n', '\r', '\0'])) {
             return Err(Problem::bad("a tag has neither '@' nor line breaks"));
         }
         let weight = weight.map(valid_weight).transpose()?;
         let name = name.map(WrittenName);
-        let change = BackendChange::Add { name, tag, weight };
+        let change = BackendChange::Add {
+            name,
+            tag,
+            weight,
+            probes: !force,
+        };
         Ok(ChangeBackend { backend, change })
     }
 

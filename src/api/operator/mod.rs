@@ -13,6 +13,7 @@
 //! | `remote_sessions` | a user's sessions that end at other proxies |
 //! | [`fixed_sessions`] | sessions that stay at a backend, because the auth service names it |
 //! | [`backends`] | changes of one backend |
+//! | `guards` | what must hold before a backend is added or removed |
 //! | [`places`] | where a user is |
 //! | [`users`] | moves and kicks |
 //! | [`suspensions`] | a user is suspended or resumed |
@@ -42,6 +43,7 @@ pub mod disable;
 pub mod drain;
 pub mod fixed_sessions;
 pub mod flush;
+mod guards;
 pub mod homes;
 #[cfg(test)]
 mod json_tests;

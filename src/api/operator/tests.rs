@@ -165,6 +165,7 @@ fn the_final_dot_of_a_name_reaches_the_daemon() {
         name,
         tag: None,
         weight: None,
+        probes: false,
     });
     let add: ChangeBackend = serde_json::from_value(serde_json::json!(add)).expect("the request");
     let mut proxy = Scripted::new(|_: &[String]| Some(""));

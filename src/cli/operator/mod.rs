@@ -58,7 +58,7 @@ use homing_settings::Config;
 pub(super) fn run(command: &OperatorCommand) -> ExitCode {
     exit(match command {
         OperatorCommand::Map(args) => placement::map(args),
-        OperatorCommand::Add(args) => changes::add(args),
+        OperatorCommand::Add(args) => changes::add(args, false),
         OperatorCommand::Update(args) => changes::change(
             &args.common,
             &Target::from(&args.host),

@@ -5,6 +5,7 @@
 //! The proxy's own [`Availability`] is for `logins` in JSON, and for the summary that other proxies get.
 
 mod certificate;
+mod doveadm;
 mod facts;
 mod fence_command;
 mod fencing;
@@ -32,6 +33,7 @@ use crate::findings::{self, Answer, Statement};
 pub use certificate::{CertificateDefect, CertificateWarning};
 pub use fence_command::FenceCommandFacts;
 pub use homes::{HomesFacts, MapOutage};
+use homing_wire::identity::BackendService;
 use homing_wire::ring::MemberId;
 pub use locators::of_locators;
 pub use logins::{LONG_WAIT, WaitingLogins};
@@ -119,6 +121,8 @@ pub struct Facts {
     pub full_backends: Vec<Statement>,
     /// Backends that are not fenced yet.
     pub fence_command: FenceCommandFacts,
+    /// The doveadm ports that fail their check, each with the cause.
+    pub doveadm_failures: Vec<(BackendService, String)>,
     /// Failed backends cannot be taken down.
     pub no_quorum: Option<NoQuorum>,
     /// Proxies whose votes are refused because their release is too old.
@@ -190,6 +194,7 @@ impl Facts {
         ring.chain(placement::objection(&self.ring.rules))
             .chain(self.reaches_no_backend.then(findings::proxy_isolated))
             .chain(self.fence_command.objections())
+            .chain(doveadm::objections(&self.doveadm_failures))
             .chain(fencing.into_iter().flat_map(fencing::of_unfenced))
             .chain(self.full_backends.iter().cloned())
             .chain(unreachable.map(|it| it.objection(self.ring.proxies)))

@@ -238,6 +238,10 @@ findings! {
     fence_command_missing(proxies): ProxyWarning, AtRisk,
         text: "health_fence_command is missing at {proxies}: set it at all proxies",
         next: "homing backend health", see: "docs/guides/nfs.md#the-fence-command";
+    /// Users are served, but a process that outlives its connection cannot be ended before its user moves.
+    doveadm_fails(ports, why): ProxyWarning, AtRisk,
+        text: "kicks by doveadm would fail at {ports}: {why}",
+        next: "homing config show", see: "docs/guides/doveadm.md#kicks-at-backends";
     /// The load balancer takes the proxy out of service.
     proxy_isolated(): ProxyWarning, AtRisk, own: Partly,
         text: "this proxy reaches no backend, while most others do, so its /readyz fails. Check its routes and firewall",

@@ -9,15 +9,19 @@
 //! | `unreachable` | backends that this proxy cannot connect to |
 //! | `session_probes` | asks sessions whether their backend still completes commands |
 //! | `fenced` | the backends that the fence command has stopped |
+//! | `in_service` | which backends are worth a probe |
+//! | `probed` | the result of a connection that only tests a port |
 //! | `kicks` | ends the processes that users have left at a backend, through its doveadm port |
 //! | `resets` | why a connection is reset and not closed, for the log and the metrics |
 //! | `doveadm_passwords` | the passwords of doveadm's clients and backends |
 
 pub(crate) mod doveadm_passwords;
 pub(crate) mod fenced;
+pub(crate) mod in_service;
 pub(crate) mod kicks;
 pub(crate) mod link;
 pub(crate) mod pool;
+pub(crate) mod probed;
 pub(crate) mod resets;
 pub(crate) mod secured;
 pub(crate) mod session_probes;

@@ -33,6 +33,11 @@ impl Maintenance {
         let _ = self.listeners.set(Arc::clone(listeners));
     }
 
+    /// `None`: no mail is served.
+    pub(crate) fn listeners(&self) -> Option<&Arc<Listeners>> {
+        self.listeners.get()
+    }
+
     /// Carries out a command. NOTFOUND: there is no mail proxy; TRYAGAIN: the log says why.
     pub fn change(&self, wanted: Presence) -> Reply {
         let Some(listeners) = self.listeners.get() else {

@@ -10,12 +10,14 @@
 //! | `common_offer` | what clients are offered of the answers |
 //! | `auth_offers` | what Dovecot's auth offers clients |
 //! | `utf8_offers` | whether the backends have SMTPUTF8 in LMTP |
+//! | `new_backend` | the probe before `backend add` |
 //! | `reloads` | the thread `mail-reload` |
 
 mod auth_offers;
 mod capabilities;
 mod common_offer;
 mod missing_mechanisms;
+pub(crate) mod new_backend;
 mod reloads;
 mod targets;
 mod tls_checks;

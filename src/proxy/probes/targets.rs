@@ -1,16 +1,16 @@
 //! The services at which clients log in, and how a probe reaches each as a login does.
 
-use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use homing_core::snapshot::{BackendView, Snapshot};
+use homing_core::snapshot::Snapshot;
 use homing_dial::backend::DialPlan;
 use homing_mail::Protocol;
 use homing_settings::OwnBackend;
 use homing_user_table::{SnapshotCache, UserTable};
 use homing_wire::identity::{BackendId, BackendService};
 
+use crate::backend::in_service::backends_in_service;
 use crate::backend::link::{BackendLink, Caller};
 use crate::backend::pool::Group;
 use crate::listen::listeners::Listeners;
@@ -64,18 +64,7 @@ impl Targets {
 
     /// The backends of the ring that have or get users.
     pub fn backends_in_service(&mut self) -> Vec<BackendId> {
-        let backends = &self.snapshot.load().backends;
-        let users = LazyCell::new(|| self.user_table.counted_per_backend(backends.len()));
-        // Users of a backend that is being emptied log in there until they have left.
-        let serves = |(slot, backend): &(usize, &BackendView)| {
-            !backend.shown.down && (backend.shown.weight > 0 || users[*slot] > 0)
-        };
-        let slots = backends.iter().enumerate();
-        slots
-            .filter_map(|(slot, backend)| Some((slot, backend.as_ref()?)))
-            .filter(serves)
-            .map(|(_, backend)| backend.id)
-            .collect()
+        backends_in_service(&self.user_table, self.snapshot.load())
     }
 
     /// How a service is reached. The backends of a listener have no tag.

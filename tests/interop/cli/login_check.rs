@@ -90,6 +90,41 @@ fn wait_logged(dovecot: &Dovecot, expected: [usize; 2]) {
 }
 
 #[test]
+fn a_doveadm_port_that_is_of_no_use_fails_the_check_and_takes_no_backend_down() {
+    let mut tier = site(&[Version::V24, Version::V23], |text| text)
+        .set("doveadm_backend_port", &BACKEND_PORTS.doveadm.to_string())
+        .set_file("doveadm_backend_password_file", "doveadm", "outdated\n")
+        .start();
+    let password = tier.site.password.clone();
+    let wait_status = |tier: &Tier<Dovecot>, expected: i32, text: &str| {
+        wait_until(text, PATIENCE, || {
+            let (status, said, _) = tier.run(0, &["status", "--check", "--json"]);
+            status == expected && said.contains(text)
+        });
+    };
+    let (status, said) = check(&tier, &password, &[]);
+    let rejections = said.matches("kicks would fail: it rejects the password");
+    assert!(status == 78 && rejections.count() == 2, "{said}");
+    wait_status(&tier, 1, "doveadm_fails");
+    assert!(!tier.answer(0, &["dump"]).contains("\"down\""));
+
+    let file = tier.proxies[0].site.path("doveadm");
+    fs::write(file, format!("{password}\n")).unwrap();
+    tier.proxies[0].reload();
+    let (status, said) = check(&tier, &password, &[]);
+    assert!(
+        status == 0 && said.contains("logs in at 2 backends"),
+        "{said}"
+    );
+    wait_status(&tier, 0, "\"yes\"");
+
+    tier.proxies[0].site.change("doveadm_backend_port", "9");
+    tier.proxies[0].stop_and_start();
+    let (status, said) = check(&tier, &password, &[]);
+    assert!(status == 78 && said.contains("cannot connect"), "{said}");
+}
+
+#[test]
 fn a_site_that_checks_passwords_passes_at_one_backend_and_at_all() {
     let with_shared_storage = |text: String| text.replace("@MAIL@", "@MAIL@/../mail-11");
     let tier = site(&[Version::V24, Version::V23], with_shared_storage).start();

@@ -147,7 +147,11 @@ fn operators_use_and_see_names() {
     let dump = world.path("dump.toml");
     fs::write(&dump, world.command(&proxy, "dump")).unwrap();
     let put = Request::new("PUT", &format!("/api/v1/backends/name:{added}"));
-    proxy.http(&put.body(r#"{"vhosts":30}"#)).expect(200);
+    let refusal = proxy.http(&put.clone().body("{}")).expect(409).json();
+    assert!(refusal.to_string().contains("has no address"), "{refusal}");
+    proxy
+        .http(&put.body(r#"{"vhosts":30,"force":true}"#))
+        .expect(200);
     for words in [
         format!("add {added} 40"),
         format!("update name:{served} 70"),

@@ -52,8 +52,8 @@ fn a_named_backend_that_has_vanished_is_not_searched_for() {
     };
     let [first, second] = [21, 22].map(|host| start(&world, host));
     first.wait_column("locator", &addresses(&world, &[12, 13, 15]));
-    world.command(&first, &format!("backend add name:{}.", backend(2)));
-    world.command(&first, "backend add name:added");
+    world.command(&first, &format!("backend add --force name:{}.", backend(2)));
+    world.command(&first, "backend add --force name:added");
     let locators = addresses(&world, &[11, 12, 13, 14, 15]);
     for (proxy, host) in [(&first, 21), (&second, 22)] {
         proxy.wait_column("locator", &locators);

@@ -91,11 +91,13 @@ const EFFECTS: &[(&str, &str)] = &[
 ];
 
 /// The requests that change nothing, although they have no route with GET.
-const QUERIES: [&str; 5] = [
+const QUERIES: [&str; 7] = [
     "ListRing",
     "RingHomes",
     "ReadTrace",
     "FindTestSession",
+    "ProbeBackend",
+    "ProbeDoveadm",
     "PlanChange",
 ];
 

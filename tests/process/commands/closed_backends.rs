@@ -113,7 +113,7 @@ const TABLE: &[Row] = {
         Row {
             commands: &["backend remove HOST"],
             routes: &["DELETE /backends/HOST"],
-            effects: [Moved, Forgotten, Forgotten, Unchanged],
+            effects: [Moved, LockedOut, Forgotten, Unchanged],
         },
     ]
 };

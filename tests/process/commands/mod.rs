@@ -10,6 +10,7 @@ pub mod escapes;
 pub mod events;
 pub mod feedback;
 pub mod grouped;
+pub mod guards;
 pub mod patch_night;
 pub mod racks;
 pub mod read_tokens;

@@ -134,7 +134,7 @@ fn a_reload_names_only_the_backends_in_which_the_file_and_the_ring_differ() {
         .map(|line| said.contains(&line))
     };
     assert_eq!(reload(&format!("{kept} {added}")), [true, true]);
-    tier.answer(0, &["backend", "add", &added]);
+    tier.answer(0, &["backend", "add", &added, "--force"]);
     assert_eq!(reload(&format!("{kept} {added}")), [false, true]);
     tier.answer(0, &["backend", "remove", &removed]);
     assert_eq!(reload(&format!("{kept} {added}")), [false, false]);

@@ -9,6 +9,7 @@
 //! | `fence_command` | an operator overrules the fence command |
 //! | `home_records` | the homes that Homing has changed |
 //! | `move_rates` | how fast the tier can move users |
+//! | `probes` | connections that test backends |
 //! | `process` | this process leaves or joins its tier; reloads and upgrades; its sandbox |
 //! | `queries` | those that all proxies answer |
 //! | `suspensions` | suspended users |
@@ -22,6 +23,7 @@ mod failback;
 mod fence_command;
 mod home_records;
 mod move_rates;
+pub(super) mod probes;
 mod process;
 mod proxies;
 mod queries;

@@ -18,8 +18,8 @@ use homing_wire::identity::BackendId;
 
 const NO_DRAIN: &str = "it is not being drained: `homing backend list` shows the drains";
 
-/// Adds a backend, or changes its weight.
-pub(crate) fn add(args: &AddArgs) -> Done {
+/// Adds a backend, or changes its weight. `probes`: a new one must pass a probe.
+pub(crate) fn add(args: &AddArgs, probes: bool) -> Done {
     let mut client = connect(&args.common)?;
     let name = name_to_add(&args.host, &mut client)?;
     let backends = ids_of(&args.host, name.as_ref())?;
@@ -27,8 +27,20 @@ pub(crate) fn add(args: &AddArgs) -> Done {
         name: name.map(WrittenName),
         tag: args.tag.clone(),
         weight: args.weight,
+        probes: probes && client.features()?.guards_backends,
     };
     Changes::make(&mut client, &backends, change)?.print(&args.common)
+}
+
+/// Moves the users of a backend, and removes it. Dovecot's director only forgets them.
+pub(crate) fn remove(common: &AdminOptions, target: &Target<'_>) -> Done {
+    let mut client = connect(common)?;
+    let change = match client.features()?.guards_backends {
+        true => BackendChange::MoveAndRemove,
+        false => BackendChange::Remove,
+    };
+    let backends = target.ids(|| client.hosts())?;
+    Changes::make(&mut client, &backends, change)?.print(common)
 }
 
 /// Changes the known backends that `target` stands for.
@@ -154,7 +166,7 @@ fn state_after(change: &BackendChange) -> &'static str {
         BackendChange::Weight(_) => "updated",
         BackendChange::Up { .. } => "up",
         BackendChange::Down => "down",
-        BackendChange::Remove => "removed",
+        BackendChange::Remove | BackendChange::MoveAndRemove => "removed",
         BackendChange::Hold => "held",
         BackendChange::Release => "released",
         BackendChange::Drain { .. } => "draining",

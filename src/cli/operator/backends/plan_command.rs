@@ -150,8 +150,7 @@ fn text(title: &str, plan: &Plan, room: Option<usize>) -> String {
     if !plan.forgotten.is_empty() {
         out += "\n";
         out += &say(format!(
-            "At once {} active users would be forgotten, with their sessions left as they are; at \
-             their next login\nthey would go to",
+            "At once {} active users would be disconnected; at their next login they would go to",
             total(&plan.forgotten)
         ));
         out += &flows(&plan.forgotten, false, room);
@@ -250,6 +249,6 @@ mod tests {
         };
         let said = text("remove 10.0.0.1", &quiet, None);
         assert!(said.contains("would move 0; without the change it would move 2:\n(nobody)\n"));
-        assert!(said.contains("At once 7 active users would be forgotten"));
+        assert!(said.contains("At once 7 active users would be disconnected"));
     }
 }

@@ -28,9 +28,9 @@ pub(crate) enum BackendCommand {
     List(BackendListArgs),
     /// Show one backend: its condition, users, traffic and health checks.
     Show(BackendArgs),
-    /// Add a backend. It gets new users; `backend rebalance` also moves active ones to it.
-    Add(Planned<AddArgs>),
-    /// Remove a backend, and forget its users at once. Drain it first.
+    /// Add a backend that responds. It gets new users; `backend rebalance` also moves active ones to it.
+    Add(BackendAddArgs),
+    /// Move a backend's users at once, and remove it. A drain before that is more graceful.
     Remove(Planned<BackendArgs>),
     /// Change a backend's share of new users. With 0 it gets none.
     Weight(WeightArgs),
@@ -54,6 +54,15 @@ pub(crate) struct Planned<A: Args> {
     /// Only show what would happen.
     #[arg(long)]
     dry_run: bool,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct BackendAddArgs {
+    #[command(flatten)]
+    planned: Planned<AddArgs>,
+    /// Add it even if it does not respond.
+    #[arg(long)]
+    force: bool,
 }
 
 /// One backend, or those of a rack.
@@ -157,18 +166,17 @@ impl BackendCommand {
         match self {
             BackendCommand::List(args) => backends::list(&args),
             BackendCommand::Show(args) => backend_details::show(&args),
-            BackendCommand::Add(add) if add.dry_run => plan_command::show_add(&add.args),
-            BackendCommand::Add(add) => changes::add(&add.args),
-            BackendCommand::Remove(Planned { args, dry_run }) => match dry_run {
-                true => {
-                    plan_command::show(&args.common, &Target::from(&args.host), &Change::Remove)
-                }
-                false => changes::change(
-                    &args.common,
-                    &Target::from(&args.host),
-                    BackendChange::Remove,
-                ),
+            BackendCommand::Add(BackendAddArgs { planned, force }) => match planned.dry_run {
+                true => plan_command::show_add(&planned.args),
+                false => changes::add(&planned.args, !force),
             },
+            BackendCommand::Remove(Planned { args, dry_run }) => {
+                let target = Target::from(&args.host);
+                match dry_run {
+                    true => plan_command::show(&args.common, &target, &Change::Remove),
+                    false => changes::remove(&args.common, &target),
+                }
+            }
             BackendCommand::Weight(args) => set_weight(&args),
             BackendCommand::Drain(args) => begin_drain(&args),
             BackendCommand::Disable(args) => disable(&args),

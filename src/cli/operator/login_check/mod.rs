@@ -7,12 +7,14 @@
 //! | `mail_client` | a login, and the commands after it |
 //! | `envelope` | MAIL and RCPT |
 //! | `recipient` | the test of LMTP |
+//! | `doveadm` | the test of the backends' doveadm ports |
 //! | `logins` | the logins, and their lines of output |
 //! | `verdict` | what a result means |
 //! | `all_backends` | the moves of a test account |
 
 mod all_backends;
 mod connection;
+mod doveadm;
 mod envelope;
 mod listeners;
 mod logins;
@@ -108,6 +110,7 @@ pub(super) fn run(args: &LoginArgs, settings: &Config, file: &Path) -> Done {
     } else {
         output::print("note: no wrong password is tried, since the right one has not worked\n")?;
     }
+    doveadm::test(&mut logins)?;
     warn_of_later_trouble(&mut logins, settings, file)?;
     conclude(&logins)
 }

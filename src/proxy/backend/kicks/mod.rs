@@ -7,6 +7,7 @@
 //! | module | what it does |
 //! |---|---|
 //! | `access` | the port, password and TLS of a backend |
+//! | `check` | the periodic login at each port |
 //! | `places` | whether a user lives at a backend |
 //! | `queue` | the work at one backend: whom to kick, and how long to wait |
 //! | `report` | the log and the metrics |
@@ -16,6 +17,7 @@
 //! | `worker` | the thread's loop |
 
 mod access;
+mod check;
 mod places;
 mod queue;
 mod report;
@@ -26,11 +28,12 @@ mod worker;
 
 use std::sync::{Arc, OnceLock};
 
-use arc_swap::ArcSwapOption;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use homing_core::snapshot::Snapshot;
 use homing_os::mailbox::Mailbox;
 use homing_wire::identity::BackendId;
 
+use crate::backend::probed::Probed;
 use crate::registry::{LiveSession, Registry};
 pub use access::{DoveadmAccess, DoveadmDial};
 pub use returns::ReturnCheck;
@@ -51,6 +54,7 @@ pub struct BackendKicks {
     /// The access to backends by doveadm. `None`: no backend has a doveadm port, or another process has taken over.
     access: ArcSwapOption<DoveadmAccess>,
     requests: OnceLock<Arc<Mailbox<KickRequest>>>,
+    failing_ports: ArcSwap<Vec<Probed>>,
 }
 
 impl BackendKicks {
@@ -95,6 +99,9 @@ impl BackendKicks {
             match worker::start(self, registry, user_table) {
                 Ok(requests) => drop(self.requests.set(requests)),
                 Err(error) => tracing::error!("users cannot be kicked at backends: {error}"),
+            }
+            if let Err(error) = check::start(self, user_table) {
+                tracing::error!("the doveadm ports of backends are not checked: {error}");
             }
         }
         self.access.store(access.map(Arc::new));

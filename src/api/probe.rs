@@ -1,0 +1,54 @@
+//! Connections that an operator has a proxy make to backends, before users depend on them.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::names::WrittenName;
+use homing_wire::identity::BackendId;
+
+/// Connects to a backend as logins and deliveries would, and leaves before any password. It need not be listed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ProbeBackend {
+    /// The backend.
+    pub address: BackendId,
+    /// The DNS name of a named backend, which is looked up.
+    #[schemars(with = "Option<String>")]
+    pub name: Option<WrittenName>,
+    /// The tag whose ports and TLS settings apply.
+    pub tag: Option<String>,
+}
+
+/// Logs in at the doveadm port of each backend in service, as a kick would.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ProbeDoveadm {}
+
+/// The work that a handler leaves to a thread.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Probe {
+    /// See [`ProbeBackend`].
+    Backend(ProbeBackend),
+    /// See [`ProbeDoveadm`].
+    Doveadm,
+}
+
+/// The result of a probe.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ProbedPorts {
+    /// Empty if this proxy has no mail listener, or no doveadm port is configured.
+    pub items: Vec<ProbedPort>,
+}
+
+/// One connection of a probe.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ProbedPort {
+    /// The backend.
+    pub address: BackendId,
+    /// Its port.
+    pub port: u16,
+    /// What is spoken there, such as `imap`.
+    pub protocol: String,
+    /// Why it has failed; null: it has passed.
+    pub error: Option<String>,
+}
