@@ -257,10 +257,16 @@ impl Votes {
     /// What those whose votes count say of a backend.
     pub fn tally(&self, backend: BackendId, now: Mono) -> Tally {
         let mut tally = Tally::default();
-        for (_, peer) in self.fresh(now) {
-            tally.add(peer.votes.get(&backend).copied().unwrap_or_default());
+        for (_, vote) in self.on(backend, now) {
+            tally.add(vote);
         }
         tally
+    }
+
+    /// The vote on a backend of each proxy whose votes count.
+    pub fn on(&self, backend: BackendId, now: Mono) -> impl Iterator<Item = (MemberId, Verdict)> {
+        self.fresh(now)
+            .map(move |(id, peer)| (id, peer.votes.get(&backend).copied().unwrap_or_default()))
     }
 
     /// Whether a proxy whose votes count sees a backend work that does not greet it. The word of one that has been

@@ -208,7 +208,8 @@ impl Health {
         }
         let until = after(now, claim.limit);
         self.set_fence_stage(Stage::Running { until });
-        let text = format!("health runs the fence command for {backend}");
+        let why = self.explain_fence(backend, view, now);
+        let text = format!("health runs the fence command for {backend}: {why}");
         self.steps.push(Step::Say(Level::Info, text));
         self.steps.push(Step::RunFence {
             backend,

@@ -1,9 +1,15 @@
 //! Keeps the error for which a backend was fenced. Once the host is off, its checks only say that it is unreachable.
 
+use std::collections::BTreeMap;
+
 use crate::Mono;
 use crate::health::condition::Condition;
-use crate::health::{Health, Kind, Step, View};
+use crate::health::{Health, Kind, Step, Verdict, View};
+use homing_wire::health::DelayReason;
 use homing_wire::identity::BackendId;
+
+/// The cause where no check has failed at this proxy.
+const OF_OTHERS: &str = "the checks of other proxies have failed";
 
 /// Why a backend is being fenced, or was.
 #[derive(Debug, Default)]
@@ -13,6 +19,8 @@ pub(super) struct FenceCause {
     has_succeeded: bool,
     /// When the command was last delayed.
     pub last_delayed: Mono,
+    /// Why it was delayed then.
+    last_delay: Option<DelayReason>,
 }
 
 impl Health {
@@ -25,8 +33,9 @@ impl Health {
                 let cause = causes.entry(id).or_default();
                 cause.has_succeeded = false;
                 cause.error = cause.error.take().or_else(|| self.oldest_error(id));
-                if self.fence_delay(id, view, self.now).is_some() {
+                if let Some(delay) = self.fence_delay(id, view, self.now) {
                     cause.last_delayed = self.now;
+                    cause.last_delay = Some(delay.reason);
                 }
             }
         }
@@ -51,6 +60,34 @@ impl Health {
         ))
     }
 
+    /// Why the command runs now, for the log: the check and its error, each proxy's vote, and the wait that has ended.
+    pub(super) fn explain_fence(&self, id: BackendId, view: &View, now: Mono) -> String {
+        let cause = self.fence.causes.get(&id);
+        let error = cause.and_then(|cause| cause.error.as_ref());
+        let check = error.map_or(OF_OTHERS.to_owned(), |error| format!("check {error}"));
+        let mut votes = BTreeMap::from_iter(self.votes.on(id, now));
+        votes.insert(view.me, self.condition(id).vote());
+        let votes = view.proxies.iter().map(|proxy| {
+            let vote = match votes.get(proxy) {
+                Some(Verdict::Failed) => "failed",
+                Some(Verdict::Good) => "good",
+                Some(Verdict::NotAccepting) => "not accepting",
+                Some(Verdict::Unknown) => "unknown",
+                None => "silent",
+            };
+            format!("{proxy} {vote}")
+        });
+        let wait = match cause.and_then(|cause| cause.last_delay) {
+            Some(DelayReason::Restart) => "the wait for a restart is over",
+            Some(DelayReason::SharedFailure) => "the wait after a shared failure is over",
+            None => "no wait applies",
+        };
+        format!(
+            "{check}; votes: {}; {wait}",
+            Vec::from_iter(votes).join(", ")
+        )
+    }
+
     /// The command has succeeded, at this proxy or another.
     pub(super) fn note_fence_success(&mut self, backend: BackendId) {
         self.fence.causes.entry(backend).or_default().has_succeeded = true;
@@ -66,11 +103,6 @@ impl Health {
             .causes
             .get(&id)
             .filter(|cause| cause.has_succeeded)?;
-        Some(
-            cause
-                .error
-                .clone()
-                .unwrap_or_else(|| "the checks of other proxies have failed".to_owned()),
-        )
+        Some(cause.error.clone().unwrap_or_else(|| OF_OTHERS.to_owned()))
     }
 }

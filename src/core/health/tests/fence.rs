@@ -123,6 +123,25 @@ fn nothing_changes_in_the_ring_before_the_command_has_succeeded() {
 }
 
 #[test]
+fn one_record_says_why_the_command_runs() {
+    for (failure, wait) in [
+        (FailureKind::Refused, "the wait for a restart is over"),
+        (FailureKind::Other, "no wait applies"),
+    ] {
+        let mut world = tier(3, 4);
+        world.kill(2);
+        world.fail_by(1, failure);
+        world.run(30 + SOON);
+        let said = world.nodes[0].said.iter().map(|(_, text)| text);
+        let mut records = said.filter(|text| text.contains("runs the fence command"));
+        let record = records.next().expect("a record");
+        let votes = "votes: 10.0.0.41:9090 failed, 10.0.0.42:9090 failed, 10.0.0.43:9090 silent";
+        assert!(record.contains("for 10.1.0.1: check imap: "), "{record}");
+        assert!(record.ends_with(&format!("; {votes}; {wait}")), "{record}");
+    }
+}
+
+#[test]
 fn each_failure_of_a_backend_needs_its_own_success() {
     let mut world = tier(1, 2);
     world.let_fence_succeed(1);
