@@ -127,6 +127,7 @@ fn lease(lease_secs: u64, present: usize) -> FencingStatus {
         directors: Vec::new(),
         half_of: None,
         stopped: None,
+        is_unsettled: false,
     }
 }
 

@@ -609,6 +609,23 @@ fn new_users_do_not_wait_for_the_lease_of_a_removed_proxy() {
 }
 
 #[test]
+fn a_ring_is_unsettled_while_a_change_of_backends_would_keep_new_users_waiting() {
+    let mut world = calm(3);
+    let is_unsettled_after = |world: &mut World, seconds| {
+        world.pass(seconds * SECOND);
+        let ring = &world.nodes[0].process.as_ref().unwrap().ring;
+        ring.view().fencing.unwrap().is_unsettled
+    };
+    assert!(!is_unsettled_after(&mut world, 1));
+    world.stop(2, false);
+    assert!(is_unsettled_after(&mut world, 25));
+    assert!(!is_unsettled_after(&mut world, 10));
+    world.boot(2);
+    assert!(is_unsettled_after(&mut world, 5));
+    assert!(!is_unsettled_after(&mut world, 10));
+}
+
+#[test]
 fn a_restart_with_a_third_proxy_makes_no_majority_beside_a_half() {
     for is_forced in [false, true] {
         let mut world = calm(2);

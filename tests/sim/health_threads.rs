@@ -478,5 +478,6 @@ fn view(world: &World, n: usize) -> View {
         joined: ring.joined,
         half_of: ring.fencing.as_ref().and_then(|fencing| fencing.half_of),
         stopped: ring.fencing.as_ref().and_then(|fencing| fencing.stopped),
+        is_unsettled: ring.fencing.is_some_and(|fencing| fencing.is_unsettled),
     }
 }

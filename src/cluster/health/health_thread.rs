@@ -530,6 +530,7 @@ impl Worker {
             joined: ring_view.joined && is_fresh,
             half_of: fencing.and_then(|fencing| fencing.half_of),
             stopped: fencing.and_then(|fencing| fencing.stopped),
+            is_unsettled: fencing.is_some_and(|fencing| fencing.is_unsettled),
             backends: backends.collect(),
         })
     }

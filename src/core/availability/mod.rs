@@ -338,6 +338,7 @@ mod tests {
             let status = FencingStatus {
                 half_of: None,
                 stopped: None,
+                is_unsettled: false,
                 lease_secs,
                 present,
                 proxies: 3,

@@ -25,6 +25,9 @@ impl Health {
     pub(super) fn decide(&mut self, view: &View) {
         let (role, obstacle) = self.elect(view, self.now);
         self.obstacle = obstacle;
+        if view.is_unsettled || role == Role::Follower {
+            self.unsettled_at = self.now;
+        }
         let before = std::mem::take(&mut self.decisions);
         // Within a turn only a new mark changes them.
         let mut capacities = self.capacities(view);

@@ -188,6 +188,8 @@ pub struct View {
     pub half_of: Option<MemberId>,
     /// The other of two proxies has stopped with a goodbye, so no quorum counts it.
     pub stopped: Option<MemberId>,
+    /// With fencing a change of backends would now keep new users waiting, since a proxy has just stopped or started.
+    pub is_unsettled: bool,
     /// The backends.
     pub backends: BTreeMap<BackendId, Backend>,
 }
@@ -276,6 +278,8 @@ pub struct Health {
     commands: BTreeMap<BackendId, (TierCommand, Mono)>,
     /// The backends whose weight has just changed, and when.
     weight_changes: BTreeMap<BackendId, Mono>,
+    /// When the ring was last unsettled, or had another leader.
+    unsettled_at: Mono,
     /// Backends that are down, whose users were ordered to leave.
     flushes: BTreeMap<BackendId, flush::FlushState>,
     shared_failures: shared_failures::SharedFailures,
@@ -304,6 +308,7 @@ impl Health {
             now: Mono(0),
             wall: Wall::default(),
             weight_changes: BTreeMap::new(),
+            unsettled_at: Mono(0),
             watches: BTreeMap::new(),
             votes: Votes::default(),
             unreached: 0,

@@ -4,10 +4,15 @@ use super::decide::{COMMAND_RETRY, MARK_PROPAGATION};
 use super::floor::Capacities;
 use super::quorum::Role;
 use super::{Backend, Capacity, FenceStatus, Health, Kind, Mark, Verdict, View};
-use crate::Wall;
 use crate::ring::TierCommand;
+use crate::{Mono, Wall};
 use homing_wire::health::STEPS;
 use homing_wire::identity::BackendId;
+
+/// The view of the ring is up to a second old, and a new leader may follow a proxy that is just stopping.
+const SETTLED_AFTER: u64 = 3 * Mono::SECOND;
+/// Longer than a lost proxy's lease is awaited. A proxy in a crash loop must not stop a slow start.
+const MAX_DEFERRAL: u64 = 35 * Mono::SECOND;
 
 /// The state of a backend: its mark, together with what the ring says of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,6 +83,8 @@ pub(super) struct Observation<'v> {
     pub first_step: u8,
     /// The present step of the slow start has lasted long enough.
     pub is_step_over: bool,
+    /// The weight of the present step would keep new users waiting now, as during a rolling restart of the proxies.
+    pub is_step_deferred: bool,
 }
 
 impl Health {
@@ -126,6 +133,7 @@ impl Health {
                 STEPS - 1
             },
             is_step_over: age >= self.policy.slow_start / u64::from(STEPS - 1),
+            is_step_deferred: now.since(self.unsettled_at) < SETTLED_AFTER && age < MAX_DEFERRAL,
             state,
         }
     }

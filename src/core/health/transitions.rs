@@ -186,7 +186,10 @@ impl Observation<'_> {
     fn advance_slow_start(&self, weight: u32, step: u8) -> Action {
         let wanted = share(weight, step);
         let is_drained = self.backend.weight == 0 && wanted > 0;
-        if self.backend.weight != wanted && !is_drained {
+        let only_grows = !self.backend.down && self.backend.weight < wanted;
+        if only_grows && self.is_step_deferred {
+            Action::Wait
+        } else if self.backend.weight != wanted && !is_drained {
             self.set_weight(wanted)
         } else if self.backend.down {
             Action::Command(TierCommand::Up(self.id))

@@ -239,6 +239,21 @@ fn slow_start_gives_the_weight_back_in_steps() {
 }
 
 #[test]
+fn a_step_of_a_slow_start_waits_for_a_settled_ring_but_not_for_ever() {
+    for settles in [true, false] {
+        let mut world = coming_back(1, 40);
+        world.is_unsettled = true;
+        world.run(SOON + 20);
+        assert_eq!((world.weight(1), world.down(0)), (20, vec![]));
+        world.is_unsettled = !settles;
+        world.run(if settles { 5 } else { 30 });
+        assert!(world.weight(1) > 20);
+        world.run(120);
+        assert_eq!(world.weight(1), 100);
+    }
+}
+
+#[test]
 fn a_weight_given_during_a_slow_start_is_the_operators_and_ends_it() {
     let mut world = coming_back(1, 40);
     world.run(15);

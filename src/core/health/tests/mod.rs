@@ -119,6 +119,7 @@ struct World {
     /// As in the [`View`] of every proxy.
     half_of: Option<MemberId>,
     stopped: Option<MemberId>,
+    is_unsettled: bool,
     random: u64,
     /// Backends from which users were moved while one that could take them had failed.
     misled: Vec<BackendId>,
@@ -175,6 +176,7 @@ impl World {
             dovecot: false,
             half_of: None,
             stopped: None,
+            is_unsettled: false,
             random: 1,
             misled: Vec::new(),
             cut_links: BTreeSet::new(),
@@ -212,6 +214,7 @@ impl World {
             joined,
             half_of: self.half_of,
             stopped: self.stopped,
+            is_unsettled: self.is_unsettled,
             backends: self.nodes[at].list.clone(),
         }
     }

@@ -51,6 +51,8 @@ pub struct FencingStatus {
     pub half_of: Option<MemberId>,
     /// The other proxy of two has said GOODBYE, or was added and has not started. This one is a majority.
     pub stopped: Option<MemberId>,
+    /// A change of backends would now keep new users waiting, since a proxy has just stopped or started.
+    pub is_unsettled: bool,
 }
 
 /// What follows from a roll call that is home.
@@ -94,6 +96,8 @@ pub(super) struct Lease {
     is_backed: bool,
     /// Every proxy that may serve has our backends, and we have the users that it placed by earlier ones.
     places_users: bool,
+    /// The last roll call would not have ended the wait of new users after a change of backends.
+    is_unsettled: bool,
     /// The wait of new users for the proxies that may serve by earlier backends.
     backends_countdown: Countdown,
     witnesses: Witnesses,
@@ -294,6 +298,7 @@ impl Leases {
                 .partner
                 .stopped()
                 .filter(|&other| mesh.is_listed(other)),
+            is_unsettled: !lease.decides_alone && (lease.is_unsettled || !lease.is_backed),
         })
     }
 
@@ -474,6 +479,7 @@ impl Leases {
         lease.complain(outcome, mesh);
         lease.note_unfenced(outcome, mesh);
         lease.last_call = outcome.sent;
+        lease.is_unsettled = !is_clear(outcome);
         lease.present = outcome.seen();
         // Nothing shows who is behind Dovecot's director, and the ring has no promise anyway.
         if outcome.has_dovecot() {
@@ -535,10 +541,8 @@ impl Lease {
         if outcome.serial < self.backends_since || flags.backends_differ {
             return;
         }
-        // Sessions that are being ended may be of users whom nobody knows any more.
-        let is_clear = outcome.is_complete() && !(flags.ending_others && flags.has_holder);
         let is_silent = self.backends_countdown.is_over(writers);
-        self.places_users |= is_clear || is_silent || flags.places_users;
+        self.places_users |= is_clear(outcome) || is_silent || flags.places_users;
     }
 
     /// Logs once that a roll call was cut short, or that a proxy has fencing off.
@@ -580,6 +584,13 @@ impl Lease {
         }
         self.unfenced = unfenced;
     }
+}
+
+/// Whether a roll call has passed every proxy that may write to a backend. Sessions that are being ended count too: they
+/// may be of users whom nobody knows any more.
+fn is_clear(outcome: &RollOutcome) -> bool {
+    let flags = outcome.call.flags;
+    outcome.is_complete() && !(flags.ending_others && flags.has_holder)
 }
 
 fn is_homing(proxy: MemberId, mesh: &Mesh) -> bool {
