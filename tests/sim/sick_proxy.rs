@@ -247,6 +247,19 @@ fn the_majority_serves_beside_dovecot_and_names_it() {
 }
 
 #[test]
+fn a_director_that_is_no_neighbour_is_not_taken_for_an_unfenced_homing() {
+    let mut world = calm(5);
+    world.install(2, true);
+    world.stop(0, false);
+    world.boot(0);
+    world.pass(40 * SECOND);
+    let ring = &world.nodes[0].process.as_ref().unwrap().ring;
+    let status = ring.view().fencing.unwrap();
+    assert_eq!(status.unfenced, []);
+    assert_eq!(status.directors, [world.nodes[2].id]);
+}
+
+#[test]
 fn beside_dovecot_others_restart_and_die_as_usual() {
     let mut world = calm(3);
     world.install(2, true);

@@ -70,26 +70,12 @@ fn a_ring_that_is_not_synced_is_said(kind: DirectorKind) {
         let mut out = rows.iter().filter(|it| it["type"] == "out");
         out.any(|it| it["status"] == "handshaking - 0 USERs sent" && it["bytes_out"] != 0)
     });
-    // Lists do not wait; a change does. Dovecot waits for the other one longer than 30 s, and the change is not
-    // made; Homing gives it up before and is alone.
+    // Lists do not wait; a change does, and is not made.
     let said = stand.homing(&["down", &stand.backend(11)]);
-    let state = match kind {
-        DirectorKind::Dovecot23 => {
-            let said = said.failed(75);
-            assert!(
-                said.contains("Ring sync timed out: the proxies did not agree"),
-                "{said}"
-            );
-            "up"
-        }
-        DirectorKind::Homing => {
-            assert_eq!(said.ok(), "");
-            // A thread of its own writes the log.
-            wait_until("the log says so", PATIENCE, || {
-                stand.log_text().contains("serving alone")
-            });
-            "down"
-        }
-    };
-    assert_eq!(stand.json(&["status"])[0]["state"], state);
+    let said = said.failed(75);
+    assert!(
+        said.contains("Ring sync timed out: the proxies did not agree"),
+        "{said}"
+    );
+    assert_eq!(stand.json(&["status"])[0]["state"], "up");
 }

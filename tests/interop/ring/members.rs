@@ -51,7 +51,10 @@ fn removed(members: &'static str) {
 
 /// The others let go of it, and know it no more. It serves on its own, until it is ended.
 fn removed_alive(members: &'static str) {
-    let mut ring = Ring::start(RingSpec::of(members));
+    let mut ring = Ring::start(RingSpec {
+        unfenced: true,
+        ..RingSpec::of(members)
+    });
     ring.add_users("user", USERS);
     ring.agree();
     let address = ring.addresses()[2];

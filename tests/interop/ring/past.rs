@@ -51,6 +51,7 @@ fn orders_that_one_proxy_has_missed_count_when_all_start() {
 fn moves_that_a_proxy_has_missed_count_though_it_has_served_alone() {
     let mut ring = Ring::start(RingSpec {
         state: true,
+        unfenced: true,
         ..RingSpec::of("HHH")
     });
     let users = ring.add_users("user", 40);

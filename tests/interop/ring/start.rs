@@ -42,7 +42,10 @@ fn every_start_order(members: &'static str) {
 
 /// The first one serves when it has looked for the others in vain for a while.
 fn joined(members: &'static str) {
-    let mut ring = Ring::new(RingSpec::of(members));
+    let mut ring = Ring::new(RingSpec {
+        unfenced: true,
+        ..RingSpec::of(members)
+    });
     ring.start_member(0);
     ring.add_users("early", 200);
     ring.agree();

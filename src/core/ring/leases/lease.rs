@@ -107,6 +107,8 @@ pub(super) struct Lease {
     must_declare: bool,
     /// Proxies that were last seen serving without a lease.
     unfenced: BTreeSet<MemberId>,
+    /// Those of them that a roll call has met as Dovecot's directors. They need not have been our neighbours.
+    directors: BTreeSet<MemberId>,
     /// When the last roll call that came home was sent.
     last_call: Mono,
     /// The proxies that the last roll call has passed.
@@ -277,7 +279,9 @@ impl Leases {
                     .iter()
                     .any(|process| lease.awaited.contains(process))
         };
-        let (unfenced, directors) = self.unfenced().partition(|&proxy| is_homing(proxy, mesh));
+        let (unfenced, directors) = self
+            .unfenced()
+            .partition(|&proxy| lease.is_homing(proxy, mesh));
         Some(FencingStatus {
             lease_secs: self
                 .until(mesh)
@@ -366,6 +370,7 @@ impl Leases {
         if mesh.standing().is_handshaked() {
             *lease = Lease {
                 unfenced: std::mem::take(&mut lease.unfenced),
+                directors: std::mem::take(&mut lease.directors),
                 partner: std::mem::take(&mut lease.partner),
                 decides_alone: lease.decides_alone,
                 ..Lease::default()
@@ -572,8 +577,17 @@ impl Lease {
             }
         };
         let unfenced: BTreeSet<MemberId> = mesh.listed().filter(is_unfenced).collect();
+        let is_director = |id: &MemberId| {
+            let mut entries = outcome.call.proxies.iter();
+            match entries.find(|entry| entry.proxy == fingerprint(*id)) {
+                Some(entry) if entry.attendance == Attendance::Dovecot => true,
+                Some(entry) if has_signed(entry) => false,
+                _ => self.directors.contains(id),
+            }
+        };
+        self.directors = unfenced.iter().copied().filter(is_director).collect();
         for &added in unfenced.difference(&self.unfenced) {
-            mesh.log(Event::Notice(if is_homing(added, mesh) {
+            mesh.log(Event::Notice(if self.is_homing(added, mesh) {
                 Notice::PromiseVoid(added)
             } else {
                 Notice::DirectorHasNoLease(added)
@@ -584,6 +598,11 @@ impl Lease {
         }
         self.unfenced = unfenced;
     }
+
+    fn is_homing(&self, proxy: MemberId, mesh: &Mesh) -> bool {
+        let member = mesh.members().get(proxy);
+        member.is_some_and(|member| member.homing) && !self.directors.contains(&proxy)
+    }
 }
 
 /// Whether a roll call has passed every proxy that may write to a backend. Sessions that are being ended count too: they
@@ -591,12 +610,6 @@ impl Lease {
 fn is_clear(outcome: &RollOutcome) -> bool {
     let flags = outcome.call.flags;
     outcome.is_complete() && !(flags.ending_others && flags.has_holder)
-}
-
-fn is_homing(proxy: MemberId, mesh: &Mesh) -> bool {
-    mesh.members()
-        .get(proxy)
-        .is_some_and(|member| member.homing)
 }
 
 /// Whether this proxy knows all that any proxy with a lease may know. One without a lease must have been told by

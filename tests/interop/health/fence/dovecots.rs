@@ -189,6 +189,8 @@ fn users_fail_temporarily_and_do_not_expire_until_an_operator_overrules() {
             "director_user_expire",
             &format!("\"{} s\"", EXPIRE.as_secs()),
         )
+        // Leases need a longer expiry.
+        .set("director_fencing", "false")
         .set("mail_backend_wait", "0");
     let commands = Commands::install(builder.site());
     commands.answer("echo the controller does not answer\nexit 3\n");

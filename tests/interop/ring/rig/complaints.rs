@@ -32,7 +32,7 @@ const ALWAYS: [&str; 7] = [
 ];
 /// What members say about one that the test has cut off, and that one about them. First Dovecot's
 /// words, then Homing's.
-const ABOUT_CUT: [&str; 17] = [
+const ABOUT_CUT: [&str; 18] = [
     "Connection refused",
     "Connection closed",
     "Connection reset by peer",
@@ -52,6 +52,7 @@ const ABOUT_CUT: [&str; 17] = [
     ": its clock differs by ",
     ": closed: Ping timeout",
     ": closed: Handshake timeout",
+    " is missing: sessions and logins go on",
 ];
 /// What members say while all of them start: about others that have not started yet, or have a master that takes
 /// connections for a director which has not; and about neighbours for a moment, until the right ones are there.

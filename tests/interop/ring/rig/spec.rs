@@ -42,6 +42,8 @@ pub struct RingSpec {
     pub flush: bool,
     /// Homings keep their state on disk ([`super::Ring::wait_saved`]).
     pub state: bool,
+    /// Homings have no fencing, so one serves without the others, as Dovecot's director does.
+    pub unfenced: bool,
 }
 
 impl RingSpec {
@@ -57,6 +59,7 @@ impl RingSpec {
             ipv6: false,
             flush: false,
             state: false,
+            unfenced: false,
         }
     }
 }
@@ -66,6 +69,9 @@ pub fn settings_of(spec: &RingSpec, site: &Site, seat: &Seat) -> String {
     let mut settings = String::new();
     if !spec.named.is_empty() {
         settings += "resolve_interval = \"1 s\"\n";
+    }
+    if spec.unfenced {
+        settings += "director_fencing = false\n";
     }
     if spec.tls {
         let authority = Authority::new();
