@@ -116,8 +116,10 @@ fn vote(ring: &Ring<'_>, members: &mut Vec<Member>, listeners: &mut Vec<TcpListe
         assert!(!is_down(homing));
     }
     members.pop().expect("the Dovecot").stop();
-    let said = members[1].order(&format!("DIRECTOR-REMOVE\t{}", ring.proxies[2]));
-    assert_eq!(said, "OK");
+    // A roll call must first show that the other two are a majority.
+    wait_until("it is removed", PATIENCE, || {
+        members[1].order(&format!("DIRECTOR-REMOVE\t{}", ring.proxies[2])) == "OK"
+    });
     wait_until("both take it down", PATIENCE, || {
         members.iter().all(is_down)
     });
