@@ -8,7 +8,7 @@ set -eu
 target=aarch64-unknown-linux-gnu
 packages="gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user"
 rust=/var/cache/homing/rust-arm64
-rust_packages="rust=1.94 rust-std-$target=1.94"
+rust_packages="rust=1.100 rust-std-$target=1.100"
 
 fail() {
     echo "dist/for-arm64.sh: $*" >&2
