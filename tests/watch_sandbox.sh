@@ -25,7 +25,7 @@ chmod 622 "$HOMING_SANDBOX_REFUSALS" || exit
 
 # For the table of the slowest tests in .ci/run. The test harness has that option only as an unstable one.
 case ${HOMING_REPORT_TIMES:+times}${NEXTEST:+nextest}:$1 in
-times:*/deps/*) set -- env RUSTC_BOOTSTRAP=1 "$@" -Zunstable-options --report-time ;;
+times:*/build/*/out/*) set -- env RUSTC_BOOTSTRAP=1 "$@" -Zunstable-options --report-time ;;
 esac
 
 "$@"

@@ -90,7 +90,7 @@ impl Serialize for Accounts {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         let mut sum = 0xcbf2_9ce4_8422_2325u64; // FNV-1a
         for (name, _) in self.list.iter() {
-            for byte in name.bytes().chain([b'\n']) {
+            for byte in name.bytes().chain(*b"\n") {
                 sum = (sum ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
             }
         }

@@ -187,7 +187,7 @@ pub fn compare(runs: &[Saved]) -> Result<Comparison, Error> {
             ));
         }
     }
-    let pairs: Vec<_> = runs.chunks_exact(2).collect();
+    let pairs: Vec<_> = runs.as_chunks::<2>().0.iter().collect();
     Ok(Comparison {
         pairs: pairs.len(),
         names: [0, 1].map(|side| names(runs.iter().skip(side).step_by(2))),
@@ -226,7 +226,7 @@ fn differences(path: &str, one: &Value, other: &Value, found: &mut Vec<String>) 
 
 fn ratio(
     (name, path, unit, judged): (&'static str, &str, Unit, bool),
-    pairs: &[&[Saved]],
+    pairs: &[&[Saved; 2]],
 ) -> Option<Ratio> {
     let value = |run: &Saved| {
         run.json
@@ -313,7 +313,12 @@ fn warnings(runs: &[Saved]) -> Vec<String> {
     let began = |run: &Saved| run.json["began"].as_f64().unwrap_or(0.0);
     let mut order: Vec<_> = (0..runs.len()).collect();
     order.sort_by(|a, b| began(&runs[*a]).total_cmp(&began(&runs[*b])));
-    if order.chunks_exact(2).any(|pair| pair[0] / 2 != pair[1] / 2) {
+    if order
+        .as_chunks::<2>()
+        .0
+        .iter()
+        .any(|pair| pair[0] / 2 != pair[1] / 2)
+    {
         warnings.push(
             "the runs of a pair did not follow each other: what else changed with time is in the \
              ratios"

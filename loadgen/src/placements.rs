@@ -60,7 +60,7 @@ impl Placements {
             _ if before & !MOVED == entry => None,
             _ => Some(entry | MOVED),
         };
-        match page[user as usize % PAGE_USERS].fetch_update(Relaxed, Relaxed, update) {
+        match page[user as usize % PAGE_USERS].try_update(Relaxed, Relaxed, update) {
             Err(_) => Sighting::SameBackend,
             Ok(0) => Sighting::NewUser,
             Ok(before) if before & MOVED == 0 => Sighting::FirstMove,

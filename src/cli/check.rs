@@ -152,7 +152,8 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
     if !problems.is_empty() {
         // A hoster always has some customer's bad certificate.
         if would_start {
-            check_logins(&args.login, &settings, file);
+            // The problems decide the exit status.
+            let _ = check_logins(&args.login, &settings, file);
         }
         return refuse(&problems);
     }

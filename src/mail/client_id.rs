@@ -22,7 +22,7 @@ impl ClientId {
     /// Reads the list of an `ID` command: fields and values in turn. `None`: the list has no name.
     pub(crate) fn of(list: &[Secret]) -> Option<ClientId> {
         let value = |field: &[u8]| {
-            let mut pairs = list.chunks_exact(2);
+            let mut pairs = list.as_chunks::<2>().0.iter();
             let pair = pairs.find(|pair| pair[0].eq_ignore_ascii_case(field))?;
             let value = pair[1].trim_ascii();
             (!value.is_empty() && !value.eq_ignore_ascii_case(b"NIL")).then(|| sanitised(value))

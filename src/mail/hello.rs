@@ -77,7 +77,7 @@ pub fn groups(bytes: &[u8]) -> Vec<u16> {
         .get(6..)
         .and_then(|it| extension(it, SUPPORTED_GROUPS));
     let listed = content.and_then(|mut it| with_length(&mut it, 2));
-    let pairs = listed.unwrap_or_default().chunks_exact(2);
+    let pairs = listed.unwrap_or_default().as_chunks::<2>().0.iter();
     pairs.map(|it| u16::from_be_bytes([it[0], it[1]])).collect()
 }
 
@@ -116,7 +116,12 @@ pub fn newest_version(bytes: &[u8]) -> Option<&'static str> {
 /// Newer clients list their versions in an extension.
 fn newest_listed(rest: &[u8]) -> Option<&'static str> {
     let versions = with_length(&mut extension(rest, SUPPORTED_VERSIONS)?, 1)?;
-    let newest = versions.chunks_exact(2).filter(|it| it[0] == 3).max()?;
+    let newest = versions
+        .as_chunks::<2>()
+        .0
+        .iter()
+        .filter(|it| it[0] == 3)
+        .max()?;
     version([newest[0], newest[1]])
 }
 

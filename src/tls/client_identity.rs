@@ -66,7 +66,9 @@ pub(crate) fn text(field: &AttributeTypeAndValue) -> Option<String> {
     match field.value.tag() {
         Tag::BmpString => {
             let units = bytes
-                .chunks_exact(2)
+                .as_chunks::<2>()
+                .0
+                .iter()
                 .map(|it| u16::from_be_bytes([it[0], it[1]]));
             char::decode_utf16(units).map(Result::ok).collect()
         }

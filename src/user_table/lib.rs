@@ -215,7 +215,7 @@ impl UserTable {
         let rate = Rate::new(new_per_second);
         let arrive = |schedule| rate.arrive(Mono(schedule), now).map(|next| next.0);
         self.schedule
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, arrive)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, arrive)
             .map(|_| ())
             .map_err(|_| Refusal::TooManyNewUsers)
     }

@@ -92,7 +92,7 @@ impl SearchList {
     ) -> Result<Answer<T>, E> {
         let exactly = |full_name: DnsName| -> Result<Answer<T>, E> {
             let records = ask(&full_name)?;
-            let full_name = Some(full_name).filter(|_| !records.is_empty());
+            let full_name = (!records.is_empty()).then_some(full_name);
             Ok(Answer { records, full_name })
         };
         match scope {
@@ -147,7 +147,7 @@ impl SearchList {
                 continue;
             }
             // The domain that has failed may be the right one.
-            let full_name = Some(candidate).filter(|_| failure.is_none());
+            let full_name = failure.is_none().then_some(candidate);
             return Ok(Answer { records, full_name });
         }
         match (wildcard, failure) {

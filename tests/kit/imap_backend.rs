@@ -244,13 +244,13 @@ impl Door {
         self.connections.fetch_add(1, Ordering::SeqCst);
         let one_less = |left: usize| left.checked_sub(1);
         (self.to_forget)
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, one_less)
+            .try_update(Ordering::SeqCst, Ordering::SeqCst, one_less)
             .is_ok()
     }
 
     fn takes_hang(&self) -> bool {
         self.hangs
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| {
+            .try_update(Ordering::SeqCst, Ordering::SeqCst, |left| {
                 left.checked_sub(1)
             })
             .is_ok()

@@ -37,7 +37,7 @@ impl NonceLedger {
 
     pub fn tally(&self) -> Tally {
         let bytes = fs::read(self.path()).expect("the ledger");
-        let entries = bytes.chunks_exact(ENTRY);
+        let entries = bytes.as_chunks::<ENTRY>().0.iter();
         let distinct: HashSet<_> = entries.clone().collect();
         Tally {
             entries: entries.len(),

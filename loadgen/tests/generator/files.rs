@@ -96,6 +96,10 @@ fn a_storm_of_one_connection_per_login_with_tags() {
     let mut png = png.read_info().unwrap();
     let mut pixels = vec![0; png.output_buffer_size().unwrap()];
     png.next_frame(&mut pixels).unwrap();
-    let dark = pixels.chunks_exact(3).filter(|pixel| **pixel == [0; 3]);
+    let dark = pixels
+        .as_chunks::<3>()
+        .0
+        .iter()
+        .filter(|pixel| **pixel == [0; 3]);
     assert!(dark.count() > 500, "there is no text in the picture");
 }

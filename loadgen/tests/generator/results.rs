@@ -101,7 +101,9 @@ fn results_are_compared_and_drawn_by_the_command() {
     png.next_frame(&mut pixels).unwrap();
     let count = |colour: [u8; 3]| {
         pixels
-            .chunks_exact(3)
+            .as_chunks::<3>()
+            .0
+            .iter()
             .filter(|pixel| **pixel == colour)
             .count()
     };

@@ -205,7 +205,7 @@ fn digest_of(hex: &[u8]) -> Option<[u8; 32]> {
     }
     let nibble = |byte: u8| char::from(byte).to_digit(16);
     let mut digest = [0; 32];
-    for (place, pair) in digest.iter_mut().zip(hex.chunks_exact(2)) {
+    for (place, pair) in digest.iter_mut().zip(hex.as_chunks::<2>().0) {
         let byte = nibble(pair[0])? << 4 | nibble(pair[1])?;
         *place = u8::try_from(byte).ok()?;
     }

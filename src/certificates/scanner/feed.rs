@@ -306,9 +306,12 @@ impl FeedWriter {
 
 fn append_frame(out: &mut Secret, head: &Head, cert: &[u8], key: &[u8]) {
     // A path that is not UTF-8 gives an empty head, which the main process rejects.
-    let head = postcard::to_extend(head, Vec::with_capacity(256)).unwrap_or_default();
-    let lengths = [&head[..], cert, key].map(|part| (part.len() as u32).to_le_bytes());
-    for part in [lengths.as_flattened(), &head[..], cert, key] {
+    let mut encoded = Vec::with_capacity(256);
+    if postcard::to_extend(head, &mut encoded).is_err() {
+        encoded.clear();
+    }
+    let lengths = [&encoded[..], cert, key].map(|part| (part.len() as u32).to_le_bytes());
+    for part in [lengths.as_flattened(), &encoded[..], cert, key] {
         append(out, part);
     }
 }

@@ -317,7 +317,7 @@ fn end_of(check: impl Fn(UnixTime) -> Result<(), Error>) -> Option<Wall> {
     let mut time = NEVER;
     for _ in 0..LONGEST_CHAIN {
         match check(UnixTime::since_unix_epoch(Duration::from_secs(time))) {
-            Ok(()) => return Some(Wall(time)).filter(|_| time != NEVER),
+            Ok(()) => return (time != NEVER).then_some(Wall(time)),
             Err(Error::InvalidCertificate(CertificateError::ExpiredContext {
                 not_after, ..
             })) => time = not_after.as_secs(),

@@ -48,7 +48,7 @@ pub fn of_delimiters(delimiters: &str) -> u32 {
 /// `auth_username_translation`. The last pair for a character wins, and names go into lower case afterwards.
 pub fn of_translation(pairs: &str) -> u32 {
     let mut table = BTreeMap::new();
-    for pair in pairs.as_bytes().chunks_exact(2) {
+    for pair in pairs.as_bytes().as_chunks::<2>().0 {
         table.insert(pair[0], pair[1].to_ascii_lowercase());
     }
     table.retain(|from, to| from.to_ascii_lowercase() != *to);

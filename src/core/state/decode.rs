@@ -311,7 +311,7 @@ impl Decoder {
             if self.user_count > self.max_users {
                 return Ok(());
             }
-            for user in users.chunks_exact(8) {
+            for user in users.as_chunks::<8>().0 {
                 let mut user = Payload(user);
                 let (Some(hash @ 1..), Some(stamp)) = (user.u32(), user.u32()) else {
                     return Err("a user has the hash 0");

@@ -123,7 +123,7 @@ fn fill(blocks: &mut Blocks, lane: usize, text: &[u8]) {
     block[length] = 0x80;
     block[56] = (length << 3) as u8;
     block[57] = (length >> 5) as u8;
-    for (word, bytes) in blocks.iter_mut().zip(block.chunks_exact(4)) {
+    for (word, bytes) in blocks.iter_mut().zip(block.as_chunks::<4>().0) {
         word[lane] = u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]);
     }
 }
@@ -140,7 +140,8 @@ fn round<const ROUND: usize>(
     for four in 0..4 {
         for (at, turn) in TURNS[ROUND].into_iter().enumerate() {
             let step = four * 4 + at;
-            let added = u32x8::new(blocks[word(step) % 16]) + u32x8::splat(SINES[ROUND][step]);
+            let added =
+                u32x8::from_array(blocks[word(step) % 16]) + u32x8::splat(SINES[ROUND][step]);
             let sum = a + mix(b, c, d) + added;
             let turned = (sum << turn) | (sum >> (32 - turn));
             (a, d, c, b) = (d, c, b, b + turned);

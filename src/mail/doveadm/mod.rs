@@ -245,7 +245,7 @@ impl Dialogue for DoveadmDialogue {
     fn deadline(&self) -> Option<Duration> {
         match &self.job {
             Some(job) if self.is_at_work() => job.deadline(),
-            _ => Some(self.client_deadline).filter(|_| !self.shared.client.is_closed),
+            _ => (!self.shared.client.is_closed).then_some(self.client_deadline),
         }
     }
 }

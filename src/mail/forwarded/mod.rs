@@ -122,13 +122,13 @@ pub fn hear_id(said: &mut Option<Box<Forwarded>>, list: &[Secret]) -> Heard {
     if said.is_some() {
         return Heard::Taken;
     }
-    let mut fields = list.chunks_exact(2).filter_map(|pair| {
+    let mut fields = list.as_chunks::<2>().0.iter().filter_map(|pair| {
         let name = String::from_utf8_lossy(&pair[0]);
         let known = NAMES.iter().find(|it| it.0.eq_ignore_ascii_case(&name))?;
         let is_nil = pair[1].eq_ignore_ascii_case(b"NIL");
         (!is_nil).then_some((known.1.as_bytes(), &pair[1][..]))
     });
-    let forward = list.chunks_exact(2).filter_map(|pair| {
+    let forward = list.as_chunks::<2>().0.iter().filter_map(|pair| {
         let (begin, name) = pair[0].split_at_checked(FORWARD.len())?;
         let is_ours = begin.eq_ignore_ascii_case(FORWARD) && !pair[1].eq_ignore_ascii_case(b"NIL");
         is_ours.then(|| (name.to_vec(), pair[1].to_vec()))

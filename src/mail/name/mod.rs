@@ -132,7 +132,7 @@ impl Rules {
         if !self.translation.is_empty() {
             for byte in &mut name {
                 // As in Dovecot, the last pair for a character wins.
-                let mut pairs = self.translation.as_bytes().chunks_exact(2);
+                let mut pairs = self.translation.as_bytes().as_chunks::<2>().0.iter();
                 let pair = pairs.rfind(|pair| pair[0] == *byte);
                 *byte = pair.map_or(*byte, |pair| pair[1]);
             }

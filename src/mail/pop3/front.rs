@@ -179,7 +179,7 @@ fn apop(timestamp: Option<&str>, argument: &[u8]) -> Result<Option<Credentials>,
     let digits = digits.filter(|digits| digits.len() == 32);
     let digits = digits.ok_or("Invalid parameters.")?;
     let mut digest = [0; 16];
-    for (byte, pair) in digest.iter_mut().zip(digits.chunks_exact(2)) {
+    for (byte, pair) in digest.iter_mut().zip(digits.as_chunks::<2>().0) {
         let pair = pair.iter().map(|digit| char::from(*digit).to_digit(16));
         let value = pair.reduce(|high, low| Some(high? * 16 + low?)).flatten();
         *byte = value.ok_or("Invalid characters in MD5 response.")? as u8;

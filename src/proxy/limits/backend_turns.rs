@@ -115,7 +115,7 @@ impl Port {
     fn try_count(&self, change: impl Fn(usize) -> Option<usize>) -> bool {
         let change = |running| (running & QUEUED == 0).then(|| change(running))?;
         self.running
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, change)
+            .try_update(Ordering::AcqRel, Ordering::Acquire, change)
             .is_ok()
     }
 

@@ -328,7 +328,7 @@ fn ask(turn: &mut PasswordTurn, client: Token, context: &SessionContext<'_>) -> 
 /// For a client that reads of a failure, so that an operator finds it in the log: where, and when.
 fn stamp(service: &Service) -> String {
     let name = nix::unistd::gethostname().unwrap_or_default();
-    let now = Timestamp::now().to_zoned(service.time_zone.clone());
+    let now = Timestamp::now().to_zoned_datetime(service.time_zone.clone());
     let now = now.strftime("%F %T");
     format!("{}:{now}", name.to_string_lossy())
 }

@@ -115,7 +115,7 @@ impl Balance {
         let less = |count: usize| count.checked_sub(1);
         let taken = member
             .logins
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, less);
         taken.is_ok().then_some(busiest)
     }
 

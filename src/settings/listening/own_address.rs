@@ -68,7 +68,7 @@ fn find(
     let is_all_loopback = entries.iter().all(|it| it.address.ip().is_loopback());
     let hidden = own.iter().find_map(|it| {
         let ip = it.address.ip();
-        Some((it.name?, ip)).filter(|_| ip.is_loopback() && !is_all_loopback)
+        (ip.is_loopback() && !is_all_loopback).then_some((it.name?, ip))
     });
     // This machine's address may be late.
     let is_temporary = own.is_empty();

@@ -299,7 +299,7 @@ fn ourselves(
     };
     let hidden = entries.iter().find_map(|entry| {
         let ip = entry.address.ip();
-        Some((entry.name?, ip)).filter(|_| ip.is_loopback())
+        ip.is_loopback().then_some((entry.name?, ip))
     });
     if let Some((name, ip)) = hidden {
         what = format!("{what}: {}", by_hosts_file(name, ip));

@@ -133,7 +133,7 @@ fn in_zone(seconds: u64, zone: TimeZone, form: &str) -> String {
         .and_then(|seconds| Timestamp::from_second(seconds).ok());
     match time {
         Some(time) => {
-            let time = time.to_zoned(zone);
+            let time = time.to_zoned_datetime(zone);
             time.strftime(form).to_string()
         }
         // Beyond the year 9999: a proxy may say so all the same.

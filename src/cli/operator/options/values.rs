@@ -54,11 +54,11 @@ pub(crate) fn ban_seconds(text: &str) -> Result<u32, InvalidDuration> {
 pub(crate) fn seconds_until(text: &str) -> Result<NonZeroU32, TimeOfDayError> {
     let time = jiff::civil::Time::strptime("%H:%M", text);
     let time = time.map_err(|_| TimeOfDayError::Syntax)?;
-    let seconds = u32::try_from(until(&jiff::Zoned::now(), time)?).unwrap_or(u32::MAX);
+    let seconds = u32::try_from(until(&jiff::ZonedDateTime::now(), time)?).unwrap_or(u32::MAX);
     Ok(NonZeroU32::new(seconds).unwrap_or(NonZeroU32::MIN))
 }
 
-fn until(now: &jiff::Zoned, time: jiff::civil::Time) -> Result<u64, jiff::Error> {
+fn until(now: &jiff::ZonedDateTime, time: jiff::civil::Time) -> Result<u64, jiff::Error> {
     let mut then = now.with().time(time).build()?;
     if then <= *now {
         then = now.tomorrow()?.with().time(time).build()?;
@@ -73,11 +73,11 @@ pub(crate) struct InvalidMoment;
 
 /// The `--since` of a command line, in seconds since 1970. A time of day is the last one that has passed.
 pub(crate) fn past_moment(text: &str) -> Result<u64, InvalidMoment> {
-    let moment = moment_before(&jiff::Zoned::now(), text).map_err(|_| InvalidMoment)?;
+    let moment = moment_before(&jiff::ZonedDateTime::now(), text).map_err(|_| InvalidMoment)?;
     Ok(u64::try_from(moment).unwrap_or(0))
 }
 
-fn moment_before(now: &jiff::Zoned, text: &str) -> Result<i64, jiff::Error> {
+fn moment_before(now: &jiff::ZonedDateTime, text: &str) -> Result<i64, jiff::Error> {
     if let Ok(age) = seconds(text) {
         return Ok(now.timestamp().as_second() - i64::from(age.get()));
     }
@@ -130,7 +130,7 @@ mod tests {
 
     #[test]
     fn a_past_moment_is_an_age_or_a_local_time() {
-        let now: jiff::Zoned = "2026-03-28T11:30:00+01:00[+01:00]".parse().unwrap();
+        let now: jiff::ZonedDateTime = "2026-03-28T11:30:00+01:00[+01:00]".parse().unwrap();
         let hours_ago =
             |text| (now.timestamp().as_second() - moment_before(&now, text).unwrap()) / 3600;
         assert_eq!(
@@ -149,7 +149,7 @@ mod tests {
 
     #[test]
     fn a_time_of_day_is_today_or_tomorrow() {
-        let now: jiff::Zoned = "2026-03-28T11:30:00+01:00[+01:00]".parse().unwrap();
+        let now: jiff::ZonedDateTime = "2026-03-28T11:30:00+01:00[+01:00]".parse().unwrap();
         let at = |hour, minute| until(&now, jiff::civil::time(hour, minute, 0, 0)).unwrap();
         assert_eq!(
             [at(12, 0), at(11, 30), at(0, 30)],

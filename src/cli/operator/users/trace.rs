@@ -193,7 +193,7 @@ impl Terminal {
 fn line_text(TierTraceLine { proxy, line }: &TierTraceLine) -> String {
     let time = Timestamp::from_microsecond(line.at_us.cast_signed()).unwrap_or_default();
     let time = time
-        .to_zoned(TimeZone::system())
+        .to_zoned_datetime(TimeZone::system())
         .strftime("%H:%M:%S%.3f")
         .to_string();
     let step = &line.step;

@@ -243,7 +243,7 @@ mod tests {
 
     impl Read for Endless {
         fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-            let names = buffer.chunks_exact_mut(2);
+            let names = buffer.as_chunks_mut::<2>().0.iter_mut();
             let count = names.len() * 2;
             names.for_each(|it| it.copy_from_slice(b"\na"));
             Ok(count)

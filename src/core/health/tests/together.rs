@@ -137,15 +137,15 @@ fn one_without_a_way_to_the_backends_is_outvoted() {
 #[test]
 fn two_without_a_way_to_the_backends_see_that_too_many_fail() {
     let mut world = three();
-    for at in 0..2 {
-        world.nodes[at].blind = (1..=4).map(ip).collect();
+    for node in &mut world.nodes[..2] {
+        node.blind = (1..=4).map(ip).collect();
     }
     world.run(60);
     assert_eq!(world.request_count(), 0);
     // They find out what the third one sees all the time.
     world.fail(2);
-    for at in 0..2 {
-        world.nodes[at].blind = [ip(2)].into();
+    for node in &mut world.nodes[..2] {
+        node.blind = [ip(2)].into();
     }
     world.run(SOON);
     assert_eq!(world.down(2), [2]);
@@ -399,8 +399,8 @@ proptest! {
         if let Some(at) = away {
             bring_back(&mut world, at, (at + 1) % 3);
         }
-        for at in 0..3 {
-            world.nodes[at].blind.clear();
+        for node in &mut world.nodes[..3] {
+            node.blind.clear();
         }
         world.run(3);
         for backend in 1..=5 {

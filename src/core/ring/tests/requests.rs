@@ -525,13 +525,13 @@ fn in_a_real_ring_a_storm_of_changes_is_answered_and_reaches_all() {
         world.input(node, Input::Request(Ticket(ticket), &command(asked)));
     }
     world.settle();
-    for node in 0..3 {
-        let answers = &world.nodes[node].answers;
+    for (number, node) in world.nodes.iter().enumerate() {
+        let answers = &node.answers;
         assert_eq!(answers.len(), 3);
         assert!(answers.iter().all(|it| it.1 == Answer::Done), "{answers:?}");
-        let backends = world.nodes[node].ring.backends();
+        let backends = node.ring.backends();
         let new = backends.iter().filter(|it| it.weight < 10);
-        assert!(new.map(|it| it.weight).eq(1..=9), "{node}");
+        assert!(new.map(|it| it.weight).eq(1..=9), "{number}");
     }
 }
 

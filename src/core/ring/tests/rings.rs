@@ -177,8 +177,8 @@ fn backends_change_everywhere() {
     world.command(2, TierCommand::Remove(backend(3))).unwrap();
     world.pass(1);
     world.assert_whole();
-    for node in 0..3 {
-        let backends = world.nodes[node].ring.backends();
+    for node in &world.nodes[..3] {
+        let backends = node.ring.backends();
         assert!(backends.find(backend(2)).unwrap().down);
         assert_eq!(backends.find(backend(1)).unwrap().weight, 7);
         assert!(backends.find(backend(3)).is_none());
@@ -351,9 +351,9 @@ fn tls_is_used_where_both_sides_have_it() {
 #[test]
 fn who_demands_tls_stays_away_from_who_has_none() {
     let world = with_tls(&[Tls::Required, Tls::Off]);
-    for node in 0..2 {
-        assert_eq!(world.nodes[node].ring.right(), None);
-        assert!(world.nodes[node].ring.standing().synced, "each is alone");
+    for node in &world.nodes[..2] {
+        assert_eq!(node.ring.right(), None);
+        assert!(node.ring.standing().synced, "each is alone");
     }
     let says = |event: &Event| event.to_string().contains("director_ring_tls_required");
     assert!(world.nodes[0].events.iter().any(says));

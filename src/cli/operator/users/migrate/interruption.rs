@@ -14,7 +14,8 @@ fn is_hangup_ignored() -> bool {
     // SAFETY: no handler of ours is installed, and the former disposition is restored.
     unsafe {
         let former = signal(Signal::SIGHUP, SigHandler::SigDfl);
-        former == Ok(SigHandler::SigIgn) && signal(Signal::SIGHUP, SigHandler::SigIgn).is_ok()
+        matches!(former, Ok(SigHandler::SigIgn))
+            && signal(Signal::SIGHUP, SigHandler::SigIgn).is_ok()
     }
 }
 

@@ -267,7 +267,7 @@ impl<'a> Progress<'a> {
             bar.set_position(done as u64);
             bar.set_prefix(format!("{}; {}", self.throughput(), self.summary()));
         }
-        let time = jiff::Zoned::now().strftime("%FT%T%:z").to_string();
+        let time = jiff::ZonedDateTime::now().strftime("%FT%T%:z").to_string();
         let row = Row {
             user,
             tag,

@@ -19,7 +19,7 @@ impl Report {
     /// `is_default`: there is one also without `--report`.
     pub(super) fn open(args: &MigrateArgs, is_default: bool) -> Result<Option<Report>, Failure> {
         let by_time = || {
-            jiff::Zoned::now()
+            jiff::ZonedDateTime::now()
                 .strftime("migration-%Y%m%d-%H%M%S.jsonl")
                 .to_string()
                 .into()
