@@ -41,9 +41,12 @@ pub fn own_certificate(
     let pem = match restored.filter(|pem| set_of(Path::new(""), pem).is_for(name)) {
         Some(pem) => pem,
         None => {
-            let made = rcgen::generate_simple_self_signed([name.to_owned()])?;
-            let key = pem::of_key(made.signing_key.serialized_der());
-            Zeroizing::new(pem::of_certificate(made.cert.der()) + &key)
+            // Every client has this curve, and it signs several times as fast as P-384.
+            let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+            let certificate =
+                rcgen::CertificateParams::new([name.to_owned()])?.self_signed(&key)?;
+            let key = pem::of_key(key.serialized_der());
+            Zeroizing::new(pem::of_certificate(certificate.der()) + &key)
         }
     };
     if let Some(file) = file

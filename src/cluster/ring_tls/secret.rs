@@ -65,7 +65,7 @@ pub(super) fn derive(
         roots.add(authority.self_signed(key)?.into())?;
     }
     let issuer = Issuer::from_params(&authority, keys.first().ok_or(SecretError::Empty)?);
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     // It is valid from 1975 to 4096, so no clock matters.
     let certificate = CertificateParams::new([own.to_string()])?.signed_by(&key, &issuer)?;
     let key = PrivatePkcs8KeyDer::from(key.serialize_der()).into();

@@ -65,13 +65,16 @@ fn failed(source: io::Error) -> Error {
 }
 
 fn self_signed() -> Result<ServerConfig, Box<dyn std::error::Error + Send + Sync>> {
-    let made = rcgen::generate_simple_self_signed(["backend.example".to_owned()])?;
-    let key = made.signing_key.serialize_der().try_into()?;
+    // A slower curve would make the mock the bottleneck of a run.
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+    let certificate =
+        rcgen::CertificateParams::new(["backend.example".to_owned()])?.self_signed(&key)?;
+    let key = key.serialize_der().try_into()?;
     Ok(
         ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()
-            .with_single_cert(vec![made.cert.der().clone()], key)?,
+            .with_single_cert(vec![certificate.into()], key)?,
     )
 }
 

@@ -113,7 +113,7 @@ impl Authority {
             Ok(file) => signing_key(&file)
                 .map_err(|why| Failure::usage(format!("{}: {why}", key_file.display())))?,
             Err(error) if error.kind() == io::ErrorKind::NotFound && !cert.exists() => {
-                let key = KeyPair::generate().map_err(|error| unsigned(&error))?;
+                let key = new_key()?;
                 let signed = params_of_authority(now).self_signed(&key);
                 let signed = signed.map_err(|error| unsigned(&error))?;
                 write(&key_file, &pem::of_key(key.serialized_der()), 0o600)?;
@@ -160,7 +160,7 @@ impl Authority {
         params.use_authority_key_identifier_extension = true;
         last(&mut params, days, now);
         let of = params_of_authority(now);
-        let key = KeyPair::generate().map_err(|error| unsigned(&error))?;
+        let key = new_key()?;
         let signed = params.signed_by(&key, &Issuer::from_params(&of, &self.key));
         let signed = signed.map_err(|error| unsigned(&error))?;
         write(&files.key, &pem::of_key(key.serialized_der()), 0o600)?;
@@ -174,6 +174,10 @@ fn signing_key(file: &[u8]) -> Result<KeyPair, String> {
     KeyPair::try_from(&*keys[0]).map_err(|_| {
         "this command did not make the key: sign with the tool that made it, or give another directory".to_owned()
     })
+}
+
+fn new_key() -> Result<KeyPair, Failure> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(|error| unsigned(&error))
 }
 
 /// The parameters of the authority, whenever it was made: signatures need its name and its key.
