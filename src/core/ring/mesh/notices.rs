@@ -16,6 +16,8 @@ use homing_wire::ring::{Command, MemberId, RingLevel};
 
 /// The pause between two notices, and the time that each has. They go on, since that proxy may remove this one later.
 const PAUSE: Duration = Duration::from_secs(5);
+/// The first notice may cross the removal on the old connections, at which that proxy closes all that it has.
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
 pub(super) const REMOVED: &str =
     "your proxy was removed from the ring: `homing proxy add` lets it in again";
 
@@ -25,6 +27,8 @@ pub(super) struct Notices {
     removals: Removals,
     /// Where each removed proxy is dialled. One that this process has never listed is not.
     locators: BTreeMap<MemberId, SocketAddr>,
+    /// Some proxy is about to get its first notice.
+    has_first: bool,
 }
 
 impl Mesh {
@@ -58,6 +62,7 @@ impl Mesh {
     /// A removed proxy is dialled there from now on.
     pub fn begin_notices(&mut self, to: MemberId, locator: SocketAddr) {
         self.notices.locators.insert(to, locator);
+        self.notices.has_first = true;
         self.timers.set(Timer::Notices, self.now.mono);
     }
 
@@ -76,8 +81,10 @@ impl Mesh {
         for id in self.connections.notices() {
             self.close(id, "The notice is over", Level::Debug);
         }
+        let is_first = std::mem::take(&mut self.notices.has_first);
+        let pause = if is_first { FIRST_PAUSE } else { PAUSE };
         for (to, locator) in self.notices.locators.clone() {
-            self.timers.set(Timer::Notices, now + PAUSE);
+            self.timers.set(Timer::Notices, now + pause);
             // DNS has given no address yet.
             if to.is_named() && locator == to.default_locator() {
                 continue;
