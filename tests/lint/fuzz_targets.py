@@ -11,7 +11,7 @@ import subprocess
 import sys
 import tempfile
 import tomllib
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 FUZZ = pathlib.Path(__file__).resolve().parent.parent / "fuzz"
 MANIFEST = tomllib.loads((FUZZ / "Cargo.toml").read_text(encoding="utf-8"))
@@ -27,12 +27,15 @@ def checked_libraries(messages: Iterable[str]) -> dict[str, pathlib.Path]:
     return libraries
 
 
-def dependency_options(libraries: dict[str, pathlib.Path]) -> list[str]:
-    """The compiler's options for the dependencies that the fuzz targets' manifest names."""
+def dependency_options(messages: Sequence[str]) -> list[str]:
+    """The compiler's options for the dependencies that the fuzz targets' manifest names, and for theirs."""
+    libraries = checked_libraries(messages)
     names = [name.replace("-", "_") for name in MANIFEST["dependencies"]]
     if missing := [name for name in names if name not in libraries]:
         sys.exit(f"{sys.argv[0]}: cargo has not checked {', '.join(missing)}: see `lint` in the Makefile")
-    directories = {f"-Ldependency={libraries[name].parent}" for name in names}
+    # Cargo gives each crate a directory of its own.
+    files = (file for message in messages for file in json.loads(message).get("filenames", []))
+    directories = {f"-Ldependency={pathlib.Path(file).parent}" for file in files}
     return [*directories, *(f"--extern={name}={libraries[name]}" for name in names)]
 
 
@@ -43,7 +46,7 @@ def is_clean(kind: str, target: dict[str, str], options: list[str]) -> bool:
 
 
 def main() -> None:
-    options = dependency_options(checked_libraries(sys.stdin))
+    options = dependency_options(list(sys.stdin))
     shared = MANIFEST["lib"]
     with tempfile.TemporaryDirectory() as directory:
         options.append(f"--out-dir={directory}")
