@@ -53,7 +53,10 @@ fn row(key: &str) -> String {
 
 fn focus(browser: &Browser, key: &str) {
     let button = format!("{} button", row(key));
-    browser.script(&format!("document.querySelector({button:?}).focus()"));
+    let script = format!("const it = document.querySelector({button:?}); it?.focus(); return !!it");
+    wait_until("the row is there", PATIENCE, || {
+        browser.script(&script) == true
+    });
 }
 
 /// The first cell of the row that has the keyboard.
