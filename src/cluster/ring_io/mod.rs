@@ -519,6 +519,10 @@ impl<M: Machine> RingIo<M> {
             }
             Output::Secure(id) => self.secure(id),
             Output::Kick(kick) => {
+                if let (homing_core::ring::Kick::Moved(_), Some(table)) = (&kick, &self.user_table)
+                {
+                    table.homes.note_move();
+                }
                 self.ring_history.lock().kicked(&kick, self.now.date);
                 self.answers.extend(self.commands.kick(kick));
             }

@@ -42,6 +42,10 @@ const RECORDS_RETRY: Duration = Duration::from_secs(1);
 /// How often the disk is checked. Writes alone would show a fault, or its end, only after `state_interval`.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
+/// After a file the disk rests for this many times as long before moves cause the next one, and for [`LEAST_REST`].
+const REST_FACTOR: u64 = 9;
+const LEAST_REST: Duration = Duration::from_millis(500);
+
 /// How long a save waits for the health thread, which is never busy for long.
 const MARKS_LIMIT: Duration = Duration::from_secs(2);
 
@@ -106,6 +110,7 @@ impl StateThread {
             ring,
             homes_file: HomesFile::default(),
             saved_rules: None,
+            rested: clock::mono(),
         };
         saver.attach(mailbox.clone());
         let own = mailbox.clone();
@@ -172,6 +177,8 @@ struct Writer {
     disabled_file: DisabledFile,
     /// The placement rules that this process has written.
     saved_rules: Option<Arc<[PlacementRule]>>,
+    /// The earliest time for a file that only moves ask for.
+    rested: Mono,
 }
 
 impl Writer {
@@ -181,6 +188,10 @@ impl Writer {
         loop {
             if self.has_disk_recovered() {
                 due = due.map(|_| clock::mono());
+            }
+            // No other proxy knows of the move. After a crash the user would be sent back, away from her processes.
+            if self.user_table.homes.has_unsaved_move() && self.user_table.snapshot().alone {
+                due = due.map(|due| due.min(self.rested));
             }
             // A restart must wait for a new partner, and for no former one.
             if self.user_table.snapshot().partner != self.setup.head.partner {
@@ -317,6 +328,7 @@ impl Writer {
 
     /// Writes the state file. `last`: the process ends.
     fn write(&mut self, last: bool) -> Result<(), SaveError> {
+        self.user_table.homes.begin_state_file();
         // The file has users that we do not know yet, and nobody else may.
         let snapshot = self.user_table.snapshot();
         if !snapshot.handshaked || !self.setup.settled.load(Ordering::Acquire) {
@@ -332,12 +344,14 @@ impl Writer {
         let written = self.disk.watch(store, begun, || {
             write(store, &head, &self.user_table, &marks)
         });
+        let ended = clock::mono();
+        self.rested = ended.after((REST_FACTOR * ended.since(begun)).max(clock::nanos(LEAST_REST)));
         let had_failed = self
             .disk
             .note(DiskAccess::WriteState, store, written.as_ref().err());
         match written {
             Ok(users) => {
-                let took = clock::mono().since(begun) / 1_000_000;
+                let took = ended.since(begun) / 1_000_000;
                 self.counts.written.fetch_add(1, Ordering::Relaxed);
                 self.counts.last.store(clock::real().0, Ordering::Relaxed);
                 if had_failed {

@@ -151,6 +151,7 @@ pub struct Homes {
     wake_ring: OnceLock<Wake>,
     /// Wakes the thread that writes the records.
     wake_writer: OnceLock<Wake>,
+    has_unsaved_move: AtomicBool,
 }
 
 impl Homes {
@@ -204,6 +205,23 @@ impl Homes {
     /// `wake` is called when a snapshot has records that are not on disk, or a new partner. Only the first call counts.
     pub fn attach_writer(&self, wake: Wake) {
         let _ = self.wake_writer.set(wake);
+    }
+
+    /// A user has another backend than the state file may say. Wakes the writer, once between two files.
+    pub fn note_move(&self) {
+        if !self.has_unsaved_move.swap(true, Ordering::AcqRel) {
+            self.wake_writer.get().inspect(|wake| wake());
+        }
+    }
+
+    /// Whether a user has moved since [`Self::begin_state_file`].
+    pub fn has_unsaved_move(&self) -> bool {
+        self.has_unsaved_move.load(Ordering::Acquire)
+    }
+
+    /// The writer is about to read the table.
+    pub fn begin_state_file(&self) {
+        self.has_unsaved_move.store(false, Ordering::Release);
     }
 
     /// Call it when `snapshot` is the one that lookups get, in place of `before`.

@@ -118,6 +118,24 @@ fn after_a_kill_every_user_and_backend_is_as_before() {
 }
 
 #[test]
+fn a_crash_does_not_undo_the_move_of_a_lone_proxy() {
+    let mut homing = start(site().set("state_interval", "\"1 h\""));
+    let old = places(&homing).swap_remove(0);
+    let new = if old == "10.2.0.1" {
+        "10.2.0.2"
+    } else {
+        "10.2.0.1"
+    };
+    let before = homing.count("state:", "written");
+    assert!(order(&homing, &format!("USER-MOVE\tuser0\t{new}")).contains("OK"));
+    wait_until("the state is written", || {
+        homing.count("state:", "written") > before
+    });
+    homing.start_again();
+    assert_eq!(places(&homing)[0], new);
+}
+
+#[test]
 fn an_orderly_end_writes_what_no_interval_has() {
     let homing = start(site().set("state_interval", "0"));
     places(&homing);
@@ -232,6 +250,8 @@ fn a_flush_that_a_restart_interrupts_is_named_by_the_next_start() {
     let text = format!("#!/bin/sh\n: > {begun:?}\nwhile [ -e {held:?} ]; do sleep 0.1; done\n");
     std::fs::write(&script, text).unwrap();
     std::fs::set_permissions(&script, PermissionsExt::from_mode(0o755)).unwrap();
+    // Otherwise nobody could move for 31 minutes after SIGKILL.
+    let site = site.set("director_fencing", "false");
     let mut homing = start(site.set("director_flush_command", &format!("{script:?}")));
     let there = places(&homing).iter().filter(|at| *at == BACKEND).count();
     assert!(there > 2, "{there}");
