@@ -158,7 +158,7 @@ requests! {
     Failover -> Completed: Post "/api/v1/tags/{tag}/failover",
         "Gives a tag to its standby. All sessions at its primaries end before one begins there.";
     OverruleFence -> Completed: Post "/api/v1/backends/{address}/overrule",
-        "Lets health move the users of a failed backend without the fence command. The backend must be unable to write.";
+        "Lets users leave a backend without evidence that their processes are gone. A backend that does not answer must be unable to write.";
     ProbeBackend -> ProbedPorts: Post "/api/v1/backends/{address}/probe",
         "Connects to a backend as logins would, and sends no password. It need not be listed, so this needs an admin token.";
     ProbeDoveadm -> ProbedPorts: Post "/api/v1/doveadm/probe",

@@ -62,6 +62,8 @@ pub struct KickedSession {
     pub backend: Option<BackendId>,
     /// Where the user table has its user.
     pub home: Option<BackendId>,
+    /// Where the hash ring places the user.
+    pub hashed: Option<BackendId>,
     /// A move of its user is under way.
     pub is_moving: bool,
 }
@@ -194,6 +196,11 @@ impl RecentCommands {
         now: Mono,
     ) -> Option<KickCause> {
         let new_backend = session.home.filter(|&home| Some(home) != session.backend);
+        // Sessions end before their move is announced.
+        let planned = [self.planned_move(session.user, now), session.hashed];
+        let mut planned = planned.into_iter().flatten();
+        let new_backend = new_backend
+            .or_else(|| planned.find(|&to| session.is_moving && Some(to) != session.backend));
         let has_left = new_backend.is_some() || session.is_moving;
         // An evacuation disconnects clients before their users move.
         let mut backends = snapshot.backends.iter().flatten();
@@ -212,6 +219,20 @@ impl RecentCommands {
             operator: command.and_then(|it| it.operator.clone()),
             new_backend,
         })
+    }
+
+    /// The backend of an operator's latest move of a user.
+    fn planned_move(&self, user: UserHash, now: Mono) -> Option<BackendId> {
+        let first = Subject::Move(user, BackendId::from([0; 4]));
+        let moves = self
+            .0
+            .range(first..)
+            .map_while(|(subject, it)| match *subject {
+                Subject::Move(moved, to) if moved == user => Some((it.until, to)),
+                _ => None,
+            });
+        let (until, to) = moves.max()?;
+        (now < until).then_some(to)
     }
 
     /// Why users leave a backend.

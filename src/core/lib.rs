@@ -21,6 +21,7 @@
 //! | [`admission`] | how many new users are let in |
 //! | [`snapshot`] | what every lookup reads: backends, rings, ring state |
 //! | [`expiry`] | when a user is forgotten |
+//! | [`evidence`] | whether a user's processes at a backend are gone |
 //! | [`half`] | whom one of two proxies serves while it does not hear the other |
 //! | [`users`] | the user table: who lives where, since when, in which state |
 //! | [`lookup`] | what an auth reply asks for, and how the answer is written |
@@ -67,6 +68,7 @@ pub mod backend_lookups;
 pub mod backends;
 pub mod bans;
 pub mod delayed_logins;
+pub mod evidence;
 pub mod expiry;
 pub mod failures;
 pub mod findings;

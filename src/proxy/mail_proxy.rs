@@ -15,11 +15,16 @@ use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
 use homing_wire::traffic::NameSpellings;
 use homing_wire::upgrade_state::{Leave, RawSection, SectionWriter, Stage, Transfer};
 
+use homing_core::UserHash;
+use homing_core::ring::OpenConnections;
+use homing_os::clock;
+
 use crate::auth::penalties::BruteForceWatch;
 use crate::backend::fenced::FencedBackends;
 use crate::backend::kicks::BackendKicks;
 use crate::backend::resets::write_reset_metrics;
 use crate::backend::session_probes::SessionProbes;
+use crate::backend::unclosed::UnclosedConnections;
 use crate::backend::unreachable::Unreachable;
 use crate::capacity::{HostLimits, LimitUsage, write_limit_metrics};
 use crate::limits::backend_turns::BackendTurns;
@@ -63,6 +68,8 @@ pub struct MailProxy {
     pub backend_kicks: Arc<BackendKicks>,
     /// The backends that the fence command has stopped.
     pub fenced_backends: FencedBackends,
+    /// Connections whose process at the backend may have outlived their session.
+    pub unclosed: Arc<UnclosedConnections>,
     /// The backends whose failover is under way. Logins wait for these, however long they have been absent.
     pub failovers: ArcSwap<BTreeSet<BackendId>>,
 
@@ -103,6 +110,7 @@ impl MailProxy {
             backend_turns,
             backend_kicks: Arc::default(),
             fenced_backends: FencedBackends::default(),
+            unclosed: Arc::default(),
             failovers: ArcSwap::default(),
             counts: Counts::default(),
             waiting_logins: Arc::default(),
@@ -132,6 +140,17 @@ impl MailProxy {
         loads.any(|load| load.connections + load.waiting > 0)
             || !self.registry.knows_all_tasks()
             || !self.registry.sessions.is_empty()
+    }
+
+    /// See [`homing_core::ring::BackendConnections::open_connections`].
+    pub fn open_connections(&self, user: UserHash, backend: BackendId) -> OpenConnections {
+        // In the order in which a connection passes these places.
+        let has_sessions = self.registry.has_connection(user, backend);
+        match self.unclosed.overdue(user, backend, clock::mono()) {
+            Some(overdue) => OpenConnections::Overdue(overdue),
+            None if has_sessions => OpenConnections::Some,
+            None => OpenConnections::None,
+        }
     }
 
     /// The digest of the aliases in force, and since when they are. `None`: no mail is served.
@@ -214,6 +233,8 @@ impl Transfer for MailProxy {
             backend_turns: _,
             backend_kicks: _,
             fenced_backends: _,
+            // The ring makes records of them.
+            unclosed: _,
             traces: _,
             // Counters begin at zero.
             counts: _,

@@ -329,7 +329,6 @@ impl UserTable {
             backend,
             stamp: None,
             weak: false,
-            late: false,
             from: 0,
             past: StaleSide::Ours,
             handed: false,

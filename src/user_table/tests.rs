@@ -89,7 +89,6 @@ fn what_the_ring_does_to_a_shard_is_counted() {
             backend: snapshot.choose(USER).unwrap(),
             stamp: None,
             weak: false,
-            late: false,
             from: 0,
             past: Default::default(),
             handed: false,

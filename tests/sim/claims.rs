@@ -270,6 +270,32 @@ impl World {
         }
     }
 
+    /// A login succeeds at once, and its client stays. Returns the session's id.
+    pub fn open_lasting_session(&mut self, n: usize, user: usize) -> u64 {
+        self.update_registry(n);
+        let core = 0;
+        let table = self.table(n);
+        table.read[core] = Arc::clone(&table.snapshot);
+        let found = self.decide(n, core, user);
+        let Decision::Go(slot) = found.decision else {
+            panic!("user {user} is not served: {:?}", found.decision);
+        };
+        let backend = found.snapshot.backend(slot).unwrap().id;
+        let session = self.begin_session(n, user, backend);
+        let connection = Connection {
+            user,
+            identity: self.users[user],
+            backend,
+            is_task: false,
+            session: Some(session),
+            since: self.nodes[n].clocks(self.now).mono,
+            command_every: 600 * SECOND,
+            end: None,
+        };
+        self.table(n).registry.enter(connection);
+        session
+    }
+
     /// A delivery keeps its entry in the registry. A login gives up its entry for that of a session.
     fn register_session(&mut self, n: usize, number: u64, session: u64, mut login: Connection) {
         if !self.sessions.contains_key(&session) {

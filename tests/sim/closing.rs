@@ -1,6 +1,6 @@
 //! With fencing an operator disables the last backend. Its users are forgotten, but only when their sessions have ended.
 
-use homing_core::ring::{Answer, CommandError, Request, TierCommand};
+use homing_core::ring::{Answer, CommandError, Request, RequestError, TierCommand};
 use homing_wire::identity::BackendId;
 
 use crate::fencing::calm;
@@ -85,7 +85,13 @@ fn the_flush_waits_for_the_lease_of_a_proxy_that_is_cut_off() {
     last.world.isolate(2);
     last.flush(Some(last.backend));
     assert_eq!(last.run(30), None);
-    assert_eq!(last.run(10), Some(Answer::Done));
+    let Some(Answer::Failed(RequestError::Command(CommandError::Held(_)))) = last.run(10) else {
+        panic!("the lost proxy may have left processes");
+    };
+    assert!(last.is_known(0) && last.is_known(1));
+    last.world.ask(0, &Request::Overrule(last.backend));
+    last.flush(Some(last.backend));
+    assert_eq!(last.run(15), Some(Answer::Done));
     assert!(!last.is_known(0) && !last.is_known(1));
 
     last.world.blocked.clear();

@@ -66,6 +66,10 @@ impl World {
 
     /// Gives a proxy a command. `true`: it was carried out.
     pub fn give_command(&mut self, n: usize, command: TierCommand) -> bool {
+        // It is answered when the old backend has closed the connections.
+        if self.options.fencing && matches!(command, TierCommand::Move(..)) {
+            self.command_given_at = self.now;
+        }
         let is_paused = self.nodes[n].paused_until > self.now;
         let Some(process) = self.nodes[n].process.as_mut().filter(|_| !is_paused) else {
             return false;
@@ -125,6 +129,15 @@ impl World {
             self.note_force(&command);
         }
         done
+    }
+
+    /// Runs until a proxy has announced a user's move, and no other one has read that.
+    pub fn await_announcement(&mut self, n: usize, user: usize, to: BackendId) {
+        let end = self.now + 40 * SECOND;
+        while self.known_at(n, user).is_none_or(|known| known.0 != to) {
+            assert!(self.now < end, "[{n}] does not move user {user}");
+            self.run_until(self.now + self.options.latency.0 / 2);
+        }
     }
 
     pub fn next_ticket(&mut self) -> Ticket {
@@ -222,6 +235,9 @@ impl World {
         let weighs = asked.and_then(|asked| asked.weighs);
         let downs = asked.and_then(|asked| asked.downs);
         self.last_answer = Some(answer.clone());
+        if let Some((_, watched)) = self.watched.as_mut().filter(|it| it.0 == ticket) {
+            *watched = Some(answer.clone());
+        }
         match answer {
             Answer::Unconfirmed(_) | Answer::MoveRates(_) => {}
             Answer::Done => {
@@ -406,29 +422,7 @@ impl World {
         let number = self.rng.index(self.options.backends);
         let n = self.rng.index(self.options.proxies);
         let to: BackendId = backend_ip(number + 100 * user.tag);
-        // Where a flush script has succeeded the move is over while the others still wait for 2 s: time enough
-        // for a second one to reach them, unless the ring is slow. One that begins when they stop waiting may
-        // hang: they are through before USER-KILLED comes.
-        if self.options.flush_script && self.options.latency.1 <= 20 * MS {
-            let other = backend_ip((number + 1) % self.options.backends + 100 * user.tag);
-            self.again = Some((n, user.hash, other, self.now + 1900 * MS));
-        }
         self.give_command(n, TierCommand::Move(UserHash(user.hash), to));
-    }
-
-    pub fn move_again(&mut self) {
-        let Some((n, hash, to, until)) = self.again else {
-            return;
-        };
-        let process = self.nodes[n].process.as_ref();
-        let moves = process.is_some_and(|process| {
-            let mut flags = process.flags.iter();
-            flags.any(|(key, flags)| key.hash.0 == hash && flags.killing.is_some())
-        });
-        if !moves && self.now < until {
-            self.again = None;
-            self.give_command(n, TierCommand::Move(UserHash(hash), to));
-        }
     }
 
     /// The first backend of a tag is emptied where others can take its users.

@@ -194,11 +194,6 @@ impl World {
                 }
             }
             Output::Wake(key) => {
-                if let Some((node, hash, ..)) = self.again
-                    && (node, hash) == (n, key.hash.0)
-                {
-                    self.after(0, Event::MoveAgain);
-                }
                 if self.bug == Some(Bug::NoWakes) {
                     return;
                 }

@@ -76,6 +76,8 @@ pub struct Farm {
     pub drains: BTreeSet<BackendId>,
     /// The backends that have not worked since they have failed together with another.
     pub failed_together: BTreeSet<BackendId>,
+    /// No judge follows why backends fail, so health may take any down.
+    pub accepts_any_verdict: bool,
     /// The proxy that gets no clients.
     pub witness: Option<usize>,
     /// The proxy that half works, from its start to the end.
@@ -159,6 +161,7 @@ impl World {
     pub fn end_sessions_at(&mut self, backend: BackendId) {
         self.sessions
             .retain(|_, session| session.backend != backend);
+        self.end_processes_at(backend, true);
     }
 
     /// The proxies that have a process.

@@ -251,7 +251,12 @@ impl World {
             process
                 .ring
                 .handle(Input::Leave, clocks, &mut process.table);
-            for output in process.ring.take_outputs() {
+            let last_records = process.ring.snapshot().records.to_file();
+            let outputs = process.ring.take_outputs();
+            if let Some(file) = &mut self.nodes[n].records_file {
+                *file = last_records;
+            }
+            for output in outputs {
                 self.act(n, output);
             }
         }

@@ -141,6 +141,7 @@ impl World {
 
     /// A proxy's sessions end without a reset that is known to arrive. It has written last at `last_write`.
     pub fn abandon_sessions(&mut self, n: usize, last_write: u64) {
+        self.orphan_processes(n);
         let (now, until) = (self.now, last_write + nanos(RETRANSMIT));
         self.leftovers.retain(|it| now < it.until);
         let ended = self.sessions.extract_if(.., |_, it| it.at.node == n);
@@ -297,9 +298,10 @@ fn a_move_waits_for_the_lease_of_a_proxy_that_is_cut_off_and_no_longer() {
         .into_iter()
         .find(|&backend| backend != old)
         .unwrap();
+    assert!(world.give_command(0, TierCommand::Move(UserHash(hash), new)));
+    world.await_announcement(0, user, new);
     world.isolate(2);
     let cut = world.now;
-    assert!(world.give_command(0, TierCommand::Move(UserHash(hash), new)));
     let is_moving = |world: &World| !world.nodes[0].process.as_ref().unwrap().flags.is_empty();
     world.run_until(cut + 21 * SECOND);
     assert!(!world.may_relay(2) && is_moving(&world));

@@ -712,6 +712,7 @@ fn the_last_of_three_serves_after_two_forced_removals() {
 #[test]
 fn a_lone_proxy_waits_for_nothing_after_its_start() {
     let mut world = calm(1);
+    world.take_leave(0);
     world.stop(0, false);
     world.boot(0);
     assert_places_users(&mut world, 0);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use homing_core::UserHash;
+use homing_core::evidence::Sign;
 use homing_core::health::already_sent::AlreadySent;
 use homing_core::health::{
     Backend, Decision, Failure, FailureKind, Health, Policy, Probe, ProbeBudget, Row, Step, View,
@@ -46,6 +47,8 @@ struct HealthThread {
     /// The backend whose fence command runs, and when that ends.
     fence_command: Option<(BackendId, u64)>,
     budget: ProbeBudget,
+    /// What the ring was last told.
+    signs: Vec<(BackendId, Sign)>,
     next_beat: u64,
     sent_news: u64,
 }
@@ -152,6 +155,7 @@ impl HealthThread {
             flushes: BTreeMap::new(),
             fence_command: None,
             budget: ProbeBudget::default(),
+            signs: Vec::new(),
             next_beat: 0,
             sent_news: 0,
         }
@@ -251,10 +255,13 @@ impl HealthThread {
         let n = self.at.node;
         let now = world.nodes[n].clocks(world.now);
         let view = view(world, n);
-        for step in self
-            .health
-            .look(view, || world.more.next(), now.mono, now.wall)
-        {
+        let steps = (self.health).look(view, || world.more.next(), now.mono, now.wall);
+        let signs = self.health.signs();
+        if world.options.fencing && signs != self.signs {
+            self.signs.clone_from(&signs);
+            self.ask(&Request::Signs(signs), world);
+        }
+        for step in steps {
             match step {
                 Step::Say(_, text) => {
                     say!(world, "[{n}] {text}");
@@ -400,7 +407,9 @@ impl HealthThread {
                 continue;
             };
             self.health.session_probed(backend, mono);
-            if let Some(lost) = world.farm.cut.get_mut(&(n, backend)) {
+            if world.processes.are_kept && world.farm.is_cut(n, backend) {
+                world.session_ends(session);
+            } else if let Some(lost) = world.farm.cut.get_mut(&(n, backend)) {
                 world.sessions.remove(&session);
                 *lost += 1;
                 if *lost > 2 {
@@ -421,7 +430,9 @@ impl HealthThread {
 
 /// Health may end the sessions of a backend only if that has failed for a majority.
 fn check_accused(backend: BackendId, world: &mut World) {
-    if world.farm.accusers.get(&backend).map_or(0, BTreeSet::len) < world.majority() {
+    if !world.farm.accepts_any_verdict
+        && world.farm.accusers.get(&backend).map_or(0, BTreeSet::len) < world.majority()
+    {
         world.fail(
             "R2 sessions",
             format!("{backend} goes down, and has failed for no majority"),

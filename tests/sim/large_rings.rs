@@ -241,6 +241,18 @@ pub fn miss_moves(bug: Option<Bug>) -> Option<&'static str> {
     for user in users.clone().cycle().take(100) {
         world.login(4, 0, user);
     }
+    let first_target = backend_ip(usize::from(
+        world.known_at(3, 0).unwrap().0 == backend_ip(0),
+    ));
+    for user in users.clone() {
+        let (backend, _) = world.known_at(3, user).unwrap();
+        let target = backend_ip(usize::from(backend == backend_ip(0)));
+        world.give_command(
+            3,
+            TierCommand::Move(UserHash(world.users[user].hash), target),
+        );
+    }
+    world.await_announcement(3, 0, first_target);
     for link in world
         .links
         .values_mut()
@@ -250,14 +262,6 @@ pub fn miss_moves(bug: Option<Bug>) -> Option<&'static str> {
     }
     world.topology.narrow.extend([3, 4]);
     world.topology.line_time *= 2;
-    for user in users.clone() {
-        let (backend, _) = world.known_at(3, user).unwrap();
-        let target = backend_ip(usize::from(backend == backend_ip(0)));
-        world.give_command(
-            3,
-            TierCommand::Move(UserHash(world.users[user].hash), target),
-        );
-    }
     for _ in 0..16 {
         assert!(world.may_relay(4) || world.violation.is_some());
         world.pass(5 * SECOND);

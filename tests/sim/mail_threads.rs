@@ -122,7 +122,7 @@ impl World {
                 Some(End::Within(grace)) => self.may_end_gracefully(n, &connection, grace),
                 Some(End::IfMisplaced) => self.is_displaced(n, number, &connection),
             };
-            if is_over {
+            if is_over && self.has_closed(n, number, &connection) {
                 self.close_connection(n, number, &connection);
             }
         }
@@ -189,7 +189,7 @@ impl World {
         stats.cut_commands += u64::from(connection.is_busy(now));
         stats.cut_tasks += u64::from(connection.is_task);
         if let Some(session) = connection.session {
-            self.session_ends(session);
+            self.sessions.remove(&session);
         }
     }
 }

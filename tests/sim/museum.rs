@@ -1,12 +1,14 @@
 //! The simulator is worth as much as it finds: bugs are put in, and must be found.
 
-use homing_core::UserHash;
-use homing_core::ring::TierCommand;
+use std::time::Duration;
 
-use crate::node::backend_ip;
+use homing_core::UserHash;
+use homing_core::ring::{Limits, TierCommand};
+
+use crate::node::{backend_ip, limits};
 use crate::options::{Options, SECOND};
 use crate::rng::Rng;
-use crate::size::calm_options;
+use crate::size::{calm, calm_options};
 use crate::{Bug, Outcome, World, run};
 
 /// Seeds in which a bug must show.
@@ -116,6 +118,31 @@ fn b2012_proxies_untold() {
     assert!(!forgets_numbers_at_restart(Some(Bug::ProxiesUntold)));
 }
 
+/// A proxy with a shorter `director_user_kick_delay` may move a user again while the others still wait.
+#[test]
+fn b2016_kills_untold() {
+    let second_move_ends = |bug| {
+        let mut world = calm(3);
+        world.bug = bug;
+        let limits = Limits {
+            kick_delay: Duration::from_millis(100),
+            ..limits(&world.options, world.nodes[0].clocks(world.now))
+        };
+        let process = world.nodes[0].process.as_mut().unwrap();
+        process.ring.set_limits(limits);
+        let user = UserHash(world.users[0].hash);
+        for backend in 0..3 {
+            assert!(world.give_command(0, TierCommand::Move(user, backend_ip(backend))));
+            world.pass(if backend == 0 { 10 * SECOND } else { SECOND });
+        }
+        world.pass(5 * SECOND);
+        let flags = &world.nodes[0].process.as_ref().unwrap().flags;
+        flags.values().all(|flags| flags.killing.is_none())
+    };
+    assert!(second_move_ends(None));
+    assert!(!second_move_ends(Some(Bug::KillsUntold)));
+}
+
 /// A test for each bug, with the seed that is tried first.
 macro_rules! found {
     ($($name:ident: $bug:ident $first:literal,)*) => {
@@ -134,7 +161,6 @@ found! {
     b2014_no_conflict_kick: NoConflictKick 122,
     b2014_weak_unreturned: WeakUnreturned 88,
     b2015_hash_unsaid: HashUnsaid 30,
-    b2016_kills_untold: KillsUntold 45,
     b2017_move_late: MoveLate 95,
     joiner_untold: JoinerUntold 4,
     notes_forgotten: NotesForgotten 88,

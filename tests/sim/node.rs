@@ -134,6 +134,7 @@ pub struct SimTable {
     pub read: Vec<Arc<Snapshot>>,
     pub beside: Beside,
     pub registry: SimRegistry,
+    pub unclosed: crate::processes::Unclosed,
     /// Whether a session is left. It is kept only where placement rules are simulated.
     pub has_sessions: bool,
     /// Users whose sessions late kicks have not ended yet, by the serials of the kicks.
@@ -415,6 +416,7 @@ impl Process {
                 read: vec![Arc::clone(&snapshot); options.cores],
                 beside: Beside::default(),
                 registry: SimRegistry::new(now),
+                unclosed: crate::processes::Unclosed::default(),
                 has_sessions: false,
                 ending: BTreeMap::new(),
                 ended_backends: Vec::new(),

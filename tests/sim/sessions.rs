@@ -98,12 +98,18 @@ impl World {
         {
             return;
         }
+        let id = self.begin_session(n, user, backend);
+        self.plan_session(id, user);
+    }
+
+    /// Begins a session that lasts until somebody ends it, and returns its id.
+    pub fn begin_session(&mut self, n: usize, user: usize, backend: BackendId) -> u64 {
+        self.check_processes(user, backend);
         self.check_promise(user, backend);
         self.check_side(user, backend);
         self.check_mailbox(user, backend);
         let id = self.next_session;
         self.next_session += 1;
-        let expire = u64::from(self.options.expire_secs) * SECOND;
         let session = Session {
             user,
             at: self.nodes[n].at(n),
@@ -114,6 +120,11 @@ impl World {
         self.trace.number(id);
         say!(self, "[{n}] user {user} session {id} on {backend}");
         self.sessions.insert(id, session);
+        id
+    }
+
+    fn plan_session(&mut self, id: u64, user: usize) {
+        let expire = u64::from(self.options.expire_secs) * SECOND;
         let length = if self.rng.percent(50) {
             self.rng.below(2 * SECOND)
         } else {
@@ -191,7 +202,9 @@ impl World {
     }
 
     pub fn session_ends(&mut self, id: u64) {
-        self.sessions.remove(&id);
+        if self.may_end_at_once(id) {
+            self.sessions.remove(&id);
+        }
     }
 
     /// A process took its proxies' sessions with it.

@@ -84,6 +84,13 @@ impl Scene {
         assert!(self.world.give_command(n, TierCommand::Move(hash, NEW)));
     }
 
+    /// A proxy announces the move, and the ring is split before another one has read that.
+    fn move_and_split(&mut self, n: usize, parts: &[&[usize]]) {
+        self.move_at(n);
+        self.world.await_announcement(n, self.user, NEW);
+        self.split(parts);
+    }
+
     /// The session at the first proxy refreshes the user meanwhile.
     fn wait(&mut self, time: u64) {
         self.world.run_until(self.world.now + time);
@@ -138,8 +145,7 @@ fn assert_ends_on(homes: &[BackendId], proxies: usize, partition: impl Fn(&mut S
 #[test]
 fn a_move_that_only_a_fenced_proxy_knows_is_void() {
     assert_ends_on(&[OLD], 3, |scene, _| {
-        scene.split(&[&[0, 1], &[2]]);
-        scene.move_at(2);
+        scene.move_and_split(2, &[&[0, 1], &[2]]);
         scene.wait(25 * SECOND);
     });
 }
@@ -147,8 +153,7 @@ fn a_move_that_only_a_fenced_proxy_knows_is_void() {
 #[test]
 fn two_fenced_proxies_do_not_remind_each_other_of_their_move() {
     assert_ends_on(&[OLD], 5, |scene, seed| {
-        scene.split(&[&[0, 1, 2], &[3, 4]]);
-        scene.move_at(3 + usize::from(seed % 2 == 1));
+        scene.move_and_split(3 + usize::from(seed % 2 == 1), &[&[0, 1, 2], &[3, 4]]);
         scene.wait(60 * SECOND);
     });
 }
@@ -156,8 +161,7 @@ fn two_fenced_proxies_do_not_remind_each_other_of_their_move() {
 #[test]
 fn a_fenced_proxy_does_not_pass_its_move_to_another_fenced_one() {
     assert_ends_on(&[OLD], 5, |scene, seed| {
-        scene.split(&[&[0, 1, 2], &[3], &[4]]);
-        scene.move_at(3 + usize::from(seed % 2 == 1));
+        scene.move_and_split(3 + usize::from(seed % 2 == 1), &[&[0, 1, 2], &[3], &[4]]);
         scene.wait(25 * SECOND);
         scene.split(&[&[0, 1, 2], &[3, 4]]);
         scene.wait(20 * SECOND);
@@ -169,8 +173,7 @@ fn a_fenced_proxy_does_not_pass_its_move_to_another_fenced_one() {
 fn a_joining_proxy_tells_the_majority_of_a_move_that_it_holds() {
     assert_ends_on(&[OLD, NEW], 5, |scene, seed| {
         let (mover, joiner) = [(3, 4), (4, 3)][usize::from(seed % 2 == 1)];
-        scene.split(&[&[0, 1, 2], &[3, 4]]);
-        scene.move_at(mover);
+        scene.move_and_split(mover, &[&[0, 1, 2], &[3, 4]]);
         scene.world.stop(joiner, false);
         scene.wait(SECOND);
         scene.world.boot(joiner);
@@ -214,8 +217,7 @@ fn a_fenced_proxy_does_not_announce_the_user_of_a_long_move() {
         let ring = &mut world.nodes[2].process.as_mut().unwrap().ring;
         ring.set_limits(limits);
         world.options.late_kicks = 0;
-        scene.split(&[&[0, 1], &[2]]);
-        scene.move_at(2);
+        scene.move_and_split(2, &[&[0, 1], &[2]]);
         scene.world.options.late_kicks = 100;
         scene.wait(50 * SECOND + seed % 12 * 800 * MS);
         // It reaches its right some time before its left reaches it.

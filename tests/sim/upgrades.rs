@@ -114,10 +114,14 @@ impl World {
         let snapshot = old.ring.snapshot();
         let records = RestoredRecords {
             locators: stored_locators(snapshot),
-            unsaved: snapshot
-                .records
-                .unsaved_lines(RecordKind::Removal)
-                .collect(),
+            unsaved: [
+                RecordKind::Removal,
+                RecordKind::Serving,
+                RecordKind::GivenUp,
+            ]
+            .into_iter()
+            .flat_map(|kind| snapshot.records.unsaved_lines(kind))
+            .collect(),
             horizon: Some(snapshot.expiry.horizon().into()),
             ..RestoredRecords::default()
         };

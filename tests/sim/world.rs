@@ -88,7 +88,6 @@ pub enum Event {
     Fault,
     Cure(Cure),
     Command,
-    MoveAgain,
     Heal,
     Look,
 }
@@ -169,9 +168,6 @@ pub struct World {
     pub moved: BTreeMap<u32, (BackendId, u64)>,
     /// The highest stamp that a USER-MOVE of each user has had, and its backend.
     pub latest_moves: BTreeMap<u32, (u64, BackendId)>,
-    /// Who must be moved once more: at which proxy, where to, and until when, as soon as the move has ended
-    /// there.
-    pub again: Option<(usize, u32, BackendId, u64)>,
     /// Commands that are given one after the other when the ring is whole again.
     pub to_command: VecDeque<TierCommand>,
     /// When the last of those was given, or the first one was prepared.
@@ -190,6 +186,8 @@ pub struct World {
     /// The last one that failed.
     pub refused: Option<Ticket>,
     pub last_answer: Option<Answer>,
+    /// A request whose answer a scenario waits for, and that answer.
+    pub watched: Option<(Ticket, Option<Answer>)>,
     /// When the last of the kicks ends that [`Options::late_kicks`] has delayed.
     pub late_kicks_end: u64,
     /// The ring was disturbed until then, as far as is known now.
@@ -206,6 +204,7 @@ pub struct World {
     pub pods: crate::pods::Pods,
     pub topology: crate::topology::Topology,
     pub farm: crate::farm::Farm,
+    pub processes: crate::processes::Processes,
     pub rules: Option<crate::rules::RuleFiles>,
     pub phase: Phase,
     pub trace: Trace,
@@ -262,7 +261,6 @@ impl World {
             forced_users: BTreeMap::new(),
             moved: BTreeMap::new(),
             latest_moves: BTreeMap::new(),
-            again: None,
             to_command: VecDeque::new(),
             command_given_at: 0,
             drained: None,
@@ -273,6 +271,8 @@ impl World {
             next_ticket: 0,
             refused: None,
             last_answer: None,
+            watched: None,
+            processes: crate::processes::Processes::default(),
             late_kicks_end: 0,
             disturbed: 0,
             clogged: None,
@@ -514,7 +514,6 @@ impl World {
             Event::Fault => self.fault(),
             Event::Cure(cure) => self.cure(cure),
             Event::Command => self.order(),
-            Event::MoveAgain => self.move_again(),
             Event::Heal => self.heal(),
             Event::Look => self.look(),
         }

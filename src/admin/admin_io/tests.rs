@@ -166,7 +166,6 @@ impl Stage {
                 backend,
                 stamp: None,
                 weak: false,
-                late: false,
                 from: 0,
                 past: Default::default(),
                 handed: false,

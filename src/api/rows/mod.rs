@@ -205,6 +205,7 @@ fn word(state: DrainState) -> &'static str {
         DrainState::Nowhere => "nowhere",
         DrainState::Ending => "ending",
         DrainState::Done => "done",
+        DrainState::Held => "held",
         DrainState::Waiting => "waiting",
     }
 }

@@ -26,10 +26,12 @@ use crate::ring_history::RingHistory;
 use crate::ring_tls::Certificates;
 use homing_core::Mono;
 use homing_core::availability::SILENT;
+use homing_core::evidence::Sign;
 use homing_core::health::{
     Backend, Failure, FailureKind, Health, Plan, Policy, Probe, Rhythm, View,
 };
 use homing_core::log_limit::{LogLimit, left_out};
+use homing_core::ring::Request;
 use homing_dial::backend::UpstreamError;
 use homing_mail::health_check::Protocol;
 use homing_os::clock;
@@ -45,7 +47,7 @@ use homing_settings::files::SetupError;
 use homing_settings::{Config, HealthCheck};
 use homing_user_table::UserTable;
 use homing_wire::health::MarkLine;
-use homing_wire::identity::BackendService;
+use homing_wire::identity::{BackendId, BackendService};
 
 /// How often is decided.
 const TICK: u64 = Mono::SECOND / 4;
@@ -189,6 +191,7 @@ impl Worker {
             returns: PendingReturns::default(),
             fence_command: None,
             unfenced_users: UnfencedUsers::default(),
+            signs: Vec::new(),
             seed: random::seed() | 1,
             now,
             log: LogLimit::default(),
@@ -257,9 +260,25 @@ impl Worker {
             if self.next_tick <= self.now {
                 self.next_tick = self.now.after(TICK);
                 self.tick();
+                self.refresh_held_users();
             }
+        } else {
+            self.refresh_held_users();
         }
         Ok(())
+    }
+
+    fn refresh_held_users(&mut self) {
+        let unfenced = self.health.unfenced_backends(self.now);
+        self.unfenced_users
+            .refresh(unfenced, &self.setup.user_table, self.now);
+    }
+
+    fn send_signs(&mut self, signs: Vec<(BackendId, Sign)>) {
+        if signs != self.signs {
+            self.signs.clone_from(&signs);
+            self.ask_ring(Request::Signs(signs));
+        }
     }
 
     /// There is nothing to check or to add, nobody to tell, and no backend that health has taken down before.
@@ -330,6 +349,7 @@ impl Worker {
         // Also for equal checks: files may be others under the same names.
         self.apply_checks(self.config.checks_after(&self.told_checks));
         if self.is_idle() {
+            self.send_signs(Vec::new());
             self.setup.handle.rows.store(Arc::default());
             self.setup.mail.failovers.store(Arc::default());
             self.show_isolation(false);
@@ -389,12 +409,11 @@ impl Worker {
         let steps = self
             .health
             .look(view, || next_random(&mut self.seed), now, wall);
+        // Ahead of the flush that they may permit.
+        self.send_signs(self.health.signs());
         for step in self.returns.delay(steps, &self.health, &self.setup, now) {
             self.carry_out(step);
         }
-        let unfenced = self.health.unfenced_backends(now);
-        self.unfenced_users
-            .refresh(unfenced, &self.setup.user_table, now);
         let failovers = self.health.failovers_under_way();
         self.setup.mail.failovers.store(Arc::new(failovers));
         for late in self.setup.mail.backend_turns.take_late() {

@@ -95,6 +95,8 @@ struct Worker {
     /// The fence command, while it runs.
     fence_command: Option<Handle>,
     unfenced_users: UnfencedUsers,
+    /// What the ring was last told of the backends' processes.
+    signs: Vec<(BackendId, homing_core::evidence::Sign)>,
     seed: u64,
     pub now: Mono,
     log: LogLimit,

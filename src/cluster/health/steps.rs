@@ -46,7 +46,7 @@ impl Worker {
         }
     }
 
-    fn ask_ring(&mut self, request: Request) {
+    pub(super) fn ask_ring(&mut self, request: Request) {
         let ticket = Ticket(self.ticket);
         self.ticket += 1;
         if let Request::ResetUsers {

@@ -1,10 +1,12 @@
-//! Keeps the users of a failed backend from expiring until it is fenced.
+//! Keeps users from expiring whose failed backend is not fenced yet, or whose connections were given up.
 //!
-//! Their logins fail, so nothing else refreshes them. Once expired they would go where the hash ring says, which may be
+//! They may have no session, so nothing else refreshes them. Once expired they would go where the hash ring says, which may be
 //! another backend, while their old processes can still write.
 
 use std::time::Duration;
 
+use homing_core::evidence::GivenUp;
+use homing_core::records::RecordKind;
 use homing_core::users::Entry;
 use homing_core::{Mono, Via};
 use homing_os::clock;
@@ -24,21 +26,25 @@ pub(super) struct UnfencedUsers {
 }
 
 impl UnfencedUsers {
-    /// Refreshes the users of these backends if that is due. To be called a few times a second.
+    /// Refreshes the users of these backends and of the records, if that is due.
     pub fn refresh(&mut self, backends: Vec<BackendId>, table: &UserTable, now: Mono) {
         let is_due = self.next_pass <= now || backends != self.backends;
         self.backends = backends;
-        if !is_due || self.backends.is_empty() {
+        let snapshot = table.snapshot();
+        if !is_due || self.backends.is_empty() && snapshot.records.count(RecordKind::GivenUp) == 0 {
             return;
         }
-        let snapshot = table.snapshot();
+        let given_up = GivenUp::of(&snapshot.records);
         let pause = Duration::from_secs(snapshot.expiry.seconds()) / PASSES;
         self.next_pass = now.after(clock::nanos(pause));
         let wall = clock::wall();
         let needs_refresh = |user: &&Entry| {
             let backend = snapshot.backend(user.backend());
             !snapshot.expiry.is_recent(user.stamp(), wall)
-                && backend.is_some_and(|backend| self.backends.contains(&backend.id))
+                && backend.is_some_and(|backend| {
+                    self.backends.contains(&backend.id)
+                        || given_up.keeping(user.key().hash, backend.id).is_some()
+                })
         };
         table.each_shard(wall, &snapshot, |users| {
             for user in users.iter().filter(needs_refresh) {

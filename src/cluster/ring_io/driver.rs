@@ -8,8 +8,8 @@ use crate::ring_tls::Certificates;
 use crate::state::{SavedUsers, VoteFile};
 use homing_core::pairs::{Standby, Standbys};
 use homing_core::ring::{
-    ConnId, Event, Input, Limits, Now, Output, Recall, Report, RestoredRecords, Ring, RingState,
-    Tls, Whereabouts,
+    Clientele, ConnId, Event, Input, Limits, Now, Output, Recall, Report, RestoredRecords, Ring,
+    RingState, Tls, Whereabouts,
 };
 use homing_core::user_hash::cut_master_user;
 use homing_core::{Mono, UserHash, UserKey};
@@ -128,6 +128,16 @@ pub fn places_users(config: &Config) -> bool {
     !config.is_witness()
 }
 
+fn clientele(config: &Config) -> Clientele {
+    if config.is_witness() {
+        Clientele::Nobody
+    } else if config.serves_dovecot() {
+        Clientele::Dovecot
+    } else {
+        Clientele::Direct
+    }
+}
+
 /// The machine and its table. Knows neither sockets nor clocks.
 pub struct Driver {
     ring: Ring,
@@ -151,6 +161,7 @@ impl Driver {
             certificates,
             vote_file: None,
             table: SharedTable {
+                clientele: clientele(&user_table.config().current()),
                 user_table,
                 published: false,
                 behind: false,
@@ -336,6 +347,7 @@ impl Machine for Driver {
     }
 
     fn reloaded(&mut self, config: &Config, certificates: Option<Arc<Certificates>>) {
+        self.table.clientele = clientele(config);
         self.ring.set_limits(limits(config));
         self.ring.set_standbys(standbys(config));
         self.ring.set_rules(config.placement_rules());

@@ -173,6 +173,9 @@ impl RingThread {
         let on_news = move || own_mailbox.send(Message::Input(Input::LoginNews));
         let own_mailbox = Arc::clone(&mailbox);
         let on_inquiry = move || own_mailbox.send(Message::Input(Input::QuietInquiries));
+        let given_up_mailbox = Arc::clone(&mailbox);
+        let on_given_up = move || given_up_mailbox.send(Message::Input(Input::GivenUp));
+        setup.own.unclosed.attach_ring(Arc::new(on_given_up));
         setup.own.brute_force.news.attach_ring(Arc::new(on_news));
         setup.own.registry.attach_ring(Arc::new(on_inquiry));
         let permission = ring.machine.ring().permission();

@@ -4,12 +4,16 @@ use std::sync::Arc;
 
 use homing_core::homes::{HomeVerdict, LocalHomes, NO_MAP};
 use homing_core::registry::EndSessions;
-use homing_core::ring::{LocalProxy, LocalTask, Table};
+use homing_core::ring::{
+    BackendConnections, Clientele, GivenUpConnection, LocalProxy, LocalTask, OpenConnections, Table,
+};
 use homing_core::snapshot::Snapshot;
 use homing_core::users::Shard;
-use homing_core::{Refusal, UserHash, UserKey};
+use homing_core::{Mono, Refusal, UserHash, UserKey};
+use homing_os::clock;
 use homing_proxy::MailProxy;
 use homing_user_table::UserTable;
+use homing_wire::identity::BackendId;
 use homing_wire::ring::{HomeQuestion, LoginNews, MemberId, QuietTest};
 
 use super::driver::places_users;
@@ -22,6 +26,8 @@ pub(super) struct SharedTable {
     pub behind: bool,
     /// Sessions of Homing's own proxy.
     pub mail: Arc<MailProxy>,
+    /// By the settings in force.
+    pub clientele: Clientele,
 }
 
 impl Table for SharedTable {
@@ -57,6 +63,33 @@ impl Table for SharedTable {
 
     fn proxy(&mut self) -> &mut impl LocalProxy {
         self
+    }
+}
+
+impl BackendConnections for SharedTable {
+    fn clientele(&self) -> Clientele {
+        self.clientele
+    }
+
+    fn open_connections(&self, user: UserHash, backend: BackendId) -> OpenConnections {
+        self.mail.open_connections(user, backend)
+    }
+
+    fn take_given_up(&mut self, with_overdue: bool) -> Vec<GivenUpConnection> {
+        self.mail.unclosed.take_given_up(with_overdue)
+    }
+
+    fn backend_is_off(&mut self, backend: BackendId) {
+        self.mail.fenced_backends.record(backend, clock::mono());
+    }
+
+    fn can_kick_at(&self, backend: BackendId) -> bool {
+        let snapshot = self.user_table.snapshot();
+        self.mail.backend_kicks.can_kick_at(backend, &snapshot)
+    }
+
+    fn kick_at(&mut self, user: UserHash, backend: BackendId) -> Option<Mono> {
+        self.mail.backend_kicks.kick_departing(user, backend)
     }
 }
 

@@ -100,6 +100,7 @@ impl Ring {
             vote_obstacle: view.vote_obstacle,
             overdue_moves: view.overdue_moves,
             rules: view.rules.clone(),
+            held_users: view.held_users.clone(),
             ..own
         }
     }
@@ -191,6 +192,7 @@ mod tests {
         assert_eq!((unanswered.answers, unanswered.unsynced), (false, 7));
         let view = RingView {
             tunnel: None,
+            held_users: Vec::new(),
             fencing: None,
             split: Default::default(),
             vote_obstacle: None,

@@ -9,6 +9,7 @@ mod doveadm;
 mod facts;
 mod fence_command;
 mod fencing;
+mod held_users;
 mod homes;
 mod locators;
 mod logins;
@@ -76,6 +77,8 @@ pub struct Tag {
 pub struct Ring {
     /// The ring thread has answered just now.
     pub answers: bool,
+    /// See [`crate::ring::RingView::held_users`].
+    pub held_users: Vec<(crate::evidence::HeldUsers, bool)>,
     /// The ring was complete at least once.
     pub handshaked: bool,
     /// For how many seconds the proxies have not agreed on the backends; 0: they do.
@@ -194,6 +197,7 @@ impl Facts {
         ring.chain(placement::objection(&self.ring.rules))
             .chain(self.reaches_no_backend.then(findings::proxy_isolated))
             .chain(self.fence_command.objections())
+            .chain(self.ring.held_users.iter().map(held_users::objection))
             .chain(doveadm::objections(&self.doveadm_failures))
             .chain(fencing.into_iter().flat_map(fencing::of_unfenced))
             .chain(self.full_backends.iter().cloned())

@@ -234,6 +234,15 @@ findings! {
     backend_unfenced(backend, status): ProxyWarning, AtRisk, own: Partly,
         text: "the users of backend {backend} fail temporarily until it is fenced: {status}",
         next: "homing backend health", see: "docs/guides/nfs.md#when-the-command-fails";
+    /// Switch the backend off, or repair it. With `health_fence_command` Homing does the first by itself.
+    failover_held(backend, users, why): ProxyWarning, No, own: Partly,
+        text: "{users} cannot leave backend {backend}, which is down: {why}. health_fence_command ends such a wait \
+               unattended",
+        next: "homing backend show {backend}", see: "docs/guides/nfs.md#when-a-user-may-move";
+    /// The users are served at that backend meanwhile, and the drain tries again.
+    drain_held(backend, users, why): ProxyWarning, AtRisk,
+        text: "the drain of backend {backend} waits for {users}: {why}",
+        next: "homing backend show {backend}", see: "docs/guides/nfs.md#when-a-user-may-move";
     /// Other proxies have the command.
     fence_command_missing(proxies): ProxyWarning, AtRisk,
         text: "health_fence_command is missing at {proxies}: set it at all proxies",

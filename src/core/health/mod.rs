@@ -18,6 +18,7 @@
 //! | `explain`, `decision` | why a backend is in its state, and the words for it |
 //! | `floor` | how many backends of a tag stay in service |
 //! | `fence` | the fence command, which must succeed before a backend goes down |
+//! | `signs` | what the checks say of a backend's processes |
 //! | [`weights`] | the weights of a slow start |
 //! | `shared_failures` | checks that fail at too many backends at once |
 //! | `not_accepting` | backends that are full, and keep their sessions |
@@ -71,6 +72,7 @@ mod relapse;
 mod renumbering;
 pub mod rows;
 mod shared_failures;
+mod signs;
 mod standby;
 mod transitions;
 mod under_way;

@@ -190,9 +190,6 @@ pub struct Moves {
     ours: usize,
     /// [`Record::deadline`] of every record.
     deadlines: BTreeSet<(Mono, MoveKey)>,
-    /// Moves that a flush script has ended, and until when what others still say of the user's old
-    /// backend is not listened to.
-    settled: BTreeMap<MoveKey, Mono>,
     /// [`Record::later`] of moves that have ended.
     later: BTreeMap<MoveKey, JoinedMove>,
 }
@@ -378,37 +375,14 @@ impl Moves {
         }
     }
 
-    /// The flush script has ended. One that succeeded has seen to it that no process of the user is
-    /// left, so nothing more is waited for. Ignored if none runs.
-    pub fn flushed(
-        &mut self,
-        key: UserKey,
-        succeeded: bool,
-        context: &Context,
-        out: &mut Vec<Effect>,
-    ) {
+    /// The flush script has ended. The delay follows even a success: a script that kicks returns before the processes
+    /// have ended. Ignored if none runs.
+    pub fn flushed(&mut self, key: UserKey, context: &Context) {
         let move_key = MoveKey::of(key);
-        let Some(record) = self.records.get_mut(&move_key) else {
-            return;
-        };
-        if record.state != State::Flushing {
-            return;
+        let record = self.records.get_mut(&move_key);
+        if let Some(record) = record.filter(|record| record.state == State::Flushing) {
+            record.delay(move_key, &mut self.deadlines, context);
         }
-        // Nothing is left to abort, whether the delay follows or the end.
-        record.delay(move_key, &mut self.deadlines, context);
-        if succeeded && record.later.is_none() {
-            // The delay would have covered lines that were written before USER-MOVE was read.
-            let until = context.now.after(context.kick_delay);
-            self.settled.insert(move_key, until);
-            self.end(move_key, None, out);
-        }
-    }
-
-    /// Whether a move of this user has ended so lately that a USER line with another backend may have
-    /// been written before its writer heard about the move.
-    pub fn has_settled(&self, key: UserKey, now: Mono) -> bool {
-        let until = self.settled.get(&MoveKey::of(key));
-        until.is_some_and(|until| *until > now)
     }
 
     /// The user's entry is gone, with its backend or its tag: so is the move.
@@ -418,7 +392,6 @@ impl Moves {
 
     /// Time has passed: ends what is over.
     pub fn tick(&mut self, now: Mono, out: &mut Vec<Effect>) {
-        self.settled.retain(|_, until| *until > now);
         self.later.retain(|_, later| later.until > now);
         while let Some(&(deadline, move_key)) = self.deadlines.first()
             && deadline <= now

@@ -19,7 +19,7 @@ const HEAD: &[u8] = b"HOMING-RECORDS\t1\n";
 /// A whole file of up to this many records costs about as much as its syncs, and needs no journal.
 const FEW_RECORDS: usize = 200;
 /// What comes in masses. Any other change rewrites the whole file, so that 1.0 finds a failover there after a crash.
-const JOURNALED: [RecordKind; 2] = [RecordKind::Suspension, RecordKind::Ban];
+const JOURNALED: [RecordKind; 3] = [RecordKind::Suspension, RecordKind::Ban, RecordKind::GivenUp];
 
 /// Tells one whole file from another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,5 +1,6 @@
 //! Decisions that every proxy keeps until they are lifted, also on disk: suspended users, tags that have failed over,
-//! bans, the addresses of named backends, and removed proxies (docs/protocol/ring.md, records).
+//! bans, the addresses of named backends, removed proxies, and connections that were given up (docs/protocol/ring.md,
+//! records).
 //!
 //! Each key has one state, and the later stamp wins. So proxies agree in whatever order the changes arrive.
 //!
@@ -45,17 +46,26 @@ pub enum RecordKind {
     Promotion = 4,
     /// A proxy is removed from the ring, whatever the settings say. The key is its address and port.
     Removal = 5,
+    /// A proxy may have connections to backends. The key is its address and port.
+    Serving = 6,
+    /// Connections to a backend were given up. See [`crate::evidence::GivenUp`].
+    GivenUp = 7,
+    /// An operator has said that a backend is switched off. The key is its id, and only a new stamp has an effect.
+    Overrule = 8,
 }
 
 impl RecordKind {
     /// All kinds, by their numbers.
-    pub const ALL: [RecordKind; 6] = [
+    pub const ALL: [RecordKind; 9] = [
         RecordKind::Suspension,
         RecordKind::Failover,
         RecordKind::Ban,
         RecordKind::Locator,
         RecordKind::Promotion,
         RecordKind::Removal,
+        RecordKind::Serving,
+        RecordKind::GivenUp,
+        RecordKind::Overrule,
     ];
 
     /// The kind with this number. `None`: a later release has added it.
@@ -219,6 +229,16 @@ impl Records {
             true => Err(RecordError::TooManyBans),
             false => Ok(line),
         }
+    }
+
+    /// The line that lifts a record as it is known here, and no later one of its key. `None`: it is not in force.
+    pub fn line_to_lift(&self, kind: RecordKind, key: &[u8]) -> Option<RecordLine> {
+        Some(RecordLine {
+            kind: kind as u32,
+            key: key.to_vec(),
+            stamp: self.get(kind, key)?.stamp.saturating_add(1),
+            value: None,
+        })
     }
 
     /// Whether [`Records::take`] would change something. Then the line goes on to the other proxies.

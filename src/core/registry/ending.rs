@@ -18,6 +18,15 @@ const EVACUATION_SHARES: u32 = 30;
 pub enum EndSessions<'a> {
     /// The user is being moved. All sessions that the ring has placed end.
     Moved(UserKey),
+    /// The user is to move when this backend has closed her connections. Her logins wait already.
+    Leaving {
+        /// The user.
+        user: UserHash,
+        /// The backend.
+        backend: BackendId,
+        /// Whether deliveries and commands may finish.
+        spares_tasks: bool,
+    },
     /// The user lives at this backend. Placed sessions at any other end.
     LivesAt(UserHash, BackendId),
     /// An operator has kicked this login name. Tasks are not meant: a cut delivery may come twice, and a cut command
@@ -131,10 +140,12 @@ impl<'a> EndSessions<'a> {
         }
     }
 
-    /// The user whose move is in the user table by now, so that the gate for tasks opens.
+    /// The user whose entry holds up logins by now, so that the gate for tasks opens.
     pub fn moved_user(self) -> Option<UserHash> {
         match self {
-            Self::Moved(UserKey { hash, .. }) | Self::LivesAt(hash, _) => Some(hash),
+            Self::Moved(UserKey { hash, .. })
+            | Self::LivesAt(hash, _)
+            | Self::Leaving { user: hash, .. } => Some(hash),
             _ => None,
         }
     }
@@ -142,7 +153,9 @@ impl<'a> EndSessions<'a> {
     /// The logins to kick. Search them before the sessions: a login has its session before it leaves their list.
     pub fn logins(self) -> Option<LoginScope> {
         match self {
-            Self::Moved(_) | Self::LivesAt(..) => Some(LoginScope::Misplaced(self.moved_user())),
+            Self::Moved(_) | Self::LivesAt(..) | Self::Leaving { .. } => {
+                Some(LoginScope::Misplaced(self.moved_user()))
+            }
             Self::Displaced(user) => Some(LoginScope::Misplaced(user)),
             Self::Relocated(backend) => Some(LoginScope::Backend(backend)),
             _ => None,
@@ -153,7 +166,9 @@ impl<'a> EndSessions<'a> {
     pub fn scope(self) -> SessionScope<'a> {
         match self {
             Self::Moved(key) => SessionScope::User(key.hash),
-            Self::LivesAt(user, _) | Self::Displaced(Some(user)) => SessionScope::User(user),
+            Self::LivesAt(user, _) | Self::Leaving { user, .. } | Self::Displaced(Some(user)) => {
+                SessionScope::User(user)
+            }
             Self::Kicked(name) => SessionScope::LoginName(name),
             Self::AccountSuspended(name) => SessionScope::Account(name),
             Self::Suspended(mailbox) | Self::NewHome { mailbox, .. } => {
@@ -181,6 +196,9 @@ impl<'a> EndSessions<'a> {
                 let tag = mapped.and_then(|snapshot| tag_of(home, snapshot));
                 session.backend != home && is_placed_under(tag)
             }
+            Self::Leaving { backend, .. } => {
+                session.backend == backend && session.tag.is_some() && !session.is_kicked
+            }
             Self::Kicked(_) => !session.is_task,
             Self::Suspended(_) => !session.is_relayed,
             Self::NewHome { tag, .. } => session.tag.is_some_and(|own| own != tag),
@@ -204,7 +222,8 @@ impl<'a> EndSessions<'a> {
         // A move uses the mark even without a session: the next kick is for sessions that have begun since.
         let mut marked = Vec::from_iter(self.moved_user());
         let manners = Vec::from_iter(meant.map(|session| match self {
-            Self::Moved(_) | Self::LivesAt(..) | Self::Kicked(_) => {
+            Self::Leaving { spares_tasks, .. } if spares_tasks && session.is_task => Manner::Spared,
+            Self::Moved(_) | Self::LivesAt(..) | Self::Leaving { .. } | Self::Kicked(_) => {
                 if session.is_task || !quiet.is_marked(session.user, now) {
                     return Manner::Now;
                 }

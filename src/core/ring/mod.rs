@@ -18,6 +18,7 @@
 //! | `backends` | lines about backends, and saved ones |
 //! | `users` | lines about users |
 //! | `moves` | users who change their backend |
+//! | `evidence` | connections that were given up, and proxies that were lost with theirs |
 //! | `records`, `standbys` | suspensions, bans, home records and user maps; failovers of whole tags |
 //! | `rules` | the settings by which each proxy places users, and whether this one may serve by its own |
 //! | `locators` | the addresses of named backends |
@@ -53,6 +54,7 @@ mod commands;
 mod dispatch;
 mod drains;
 mod driver;
+mod evidence;
 mod leases;
 mod locators;
 mod mesh;
@@ -76,11 +78,12 @@ pub use backends::Recall;
 pub use commands::{GracePeriod, MAX_REQUESTS, MAX_URGENT_MOVES};
 pub use drains::{DrainState, Draining, MAX_DRAINS, MAX_RATE};
 pub use driver::{
-    Answer, Asker, Change, CommandError, ConnId, DrainPace, Event, FailbackError, FailoverRequest,
-    Flush, FlushResult, Graceful, HomesEvent, Input, Kick, Level, Limits, LocalProxy, LocalTask,
-    LocatorEvent, MoveRates, Notice, Now, Output, Permission, Promote, QueryEvent, QueryInput,
-    Request, RequestError, Resolved, Staying, Table, TagEvent, Ticket, TierCommand, Tls,
-    VoteObstacle, check_drain, check_role,
+    Answer, Asker, BackendConnections, Change, Clientele, CommandError, ConnId, DrainPace, Event,
+    FailbackError, FailoverRequest, Flush, FlushResult, GivenUpConnection, Graceful, HomesEvent,
+    Input, Kick, Level, Limits, LocalProxy, LocalTask, LocatorEvent, MoveRates, Notice, Now,
+    OpenConnections, Output, Permission, Promote, QueryEvent, QueryInput, Request, RequestError,
+    Resolved, Staying, Table, TagEvent, Ticket, TierCommand, Tls, VoteObstacle, check_drain,
+    check_role,
 };
 pub use leases::{FencingStatus, LEASE, RETRANSMIT};
 pub use locators::stored_locators;
@@ -93,6 +96,7 @@ use commands::{
     CommandQueue, Evacuations, Flushes, GracefulCommands, InterruptedCommands, QuietQuestions,
     Replies, TaskWaits, TierPace, audit,
 };
+use evidence::Evidence;
 use leases::{Receipts, ReverseCalls, RollCalls};
 use locators::LocatorKeeper;
 use mesh::Mesh;
@@ -111,6 +115,7 @@ pub struct Ring {
     tier: TierState,
     backend_lines: BackendLines,
     moves: UserMoves,
+    evidence: Evidence,
     users: UserLines,
     feed: Feed,
     roll_calls: RollCalls,
@@ -178,8 +183,10 @@ impl Ring {
             mesh.log(Event::Notice(Notice::StaysRemoved(member)));
             mesh.begin_notices(member, member.default_locator());
         }
+        let tier = TierState::new(mesh, builder, first_number);
         Ok(Ring {
-            tier: TierState::new(mesh, builder, first_number),
+            evidence: Evidence::new(&tier),
+            tier,
             backend_lines: BackendLines::new(has_others),
             moves: UserMoves::default(),
             users: UserLines::default(),
@@ -218,6 +225,12 @@ impl Ring {
     /// Switches fencing on. Before the first snapshot is used, and before any input.
     pub fn enable_fencing(&mut self) {
         self.tier.enable_fencing();
+    }
+
+    /// Has users move only on evidence, as [`Ring::enable_fencing`] does, at a proxy that has no ring and so needs no
+    /// lease. Before any input.
+    pub fn require_evidence(&mut self) {
+        self.tier.require_evidence();
     }
 
     /// The proxy's backends are these saved ones ([`SnapshotBuilder::recall`]). `gone` had been removed, at that time or
@@ -339,7 +352,7 @@ impl Ring {
             }
             Input::Kicked(key) => self.moves.kicked(key, tier, table),
             Input::KickOver => tier.end_kick(),
-            Input::Flushed(key, result) => self.moves.flushed(key, result, tier, table),
+            Input::Flushed(key, _) => self.moves.flushed(key, tier),
             Input::Promoted(tag, result) => {
                 self.promotions.ended(tag, result, &mut self.records, tier)
             }
@@ -358,25 +371,36 @@ impl Ring {
                 .login_news
                 .send(table.proxy().take_login_news(), &mut tier.mesh),
             Input::QuietInquiries => self.quiet.note_inquiries(),
+            // The end of each input takes them.
+            Input::GivenUp => {}
+            Input::SessionsRemain => self.evidence.serving.note_remaining_sessions(),
             Input::RecordsSaved(version) => tier.change_records().set_saved(version),
             Input::HomesSaved(version) => tier.change_home_records().set_saved(version),
             Input::VotesSaved(serial) => self.votes.note_saved(serial),
             Input::HasLeft(has_left) => {
                 self.roll_calls.set_has_left(has_left);
+                self.evidence.serving.set_has_left(has_left);
                 self.request_rules_review();
             }
             Input::Rules => self.request_rules_review(),
             Input::Stalled(time) => self.stalled(Duration::from_nanos(time), table),
             // It has counted before the lease was checked.
             Input::Suspended(_) => {}
-            Input::Upgrading(is_upgrading) => self
-                .interrupted
-                .set_upgrading(is_upgrading, tier.now().mono),
+            Input::Upgrading(is_upgrading) => {
+                self.interrupted
+                    .set_upgrading(is_upgrading, tier.now().mono);
+                // Overdue connections stay with this process, whose ring is about to end.
+                self.evidence
+                    .record_given_up(is_upgrading, &mut self.records, tier, table);
+            }
             Input::Hurry => self.hurry(),
             Input::Leave => {
                 self.is_leaving = true;
                 if let Some(rules) = &mut self.rules {
                     rules.stop(tier);
+                }
+                if !self.has_successor {
+                    self.evidence.stop(&mut self.records, tier, table);
                 }
                 // Without fencing this proxy may start alone, so the other one must not count on its absence.
                 if tier.has_fencing() && !self.has_successor {

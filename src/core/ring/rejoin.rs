@@ -116,6 +116,7 @@ impl Ring {
         // The next lease may come before a mail thread has looked.
         table.proxy().end_sessions(EndSessions::Fenced);
         tier.expire_lease();
+        self.evidence.serving.set_announced(false);
         // With an inherited lease this process is joining already, and its handshakes go on.
         if tier.is_handshaked() {
             self.moves.void_held(now, tier, table);

@@ -70,6 +70,7 @@ impl Ring {
             split: self.split(),
             vote_obstacle: self.votes.obstacle(mesh).filter(|_| needs_vote),
             overdue_moves: self.moves.held_longer_than(LONG_WAIT, mesh.now().mono),
+            held_users: self.held_users(),
             rules: self
                 .rules
                 .as_ref()

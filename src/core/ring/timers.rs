@@ -33,6 +33,8 @@ pub(crate) enum Timer {
     Ballots,
     /// Save the voters, whose waits are over.
     VotersSettled,
+    /// Lift the records of given-up connections whose processes have expired.
+    Evidence,
     /// Give the flushes a turn.
     Flushes,
     /// Expire evacuations, and repeat the requests for moves.

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use super::commands::{FlushCommand, GracePeriod, GracefulCommand};
 use super::driver::{CommandError, Request, RequestError, Table, TierCommand};
+use super::evidence::Serving;
 use super::leases::other_of_two;
 use super::tier::questions::SingleMove;
 use super::{Recall, Ring, stored_locators};
@@ -87,6 +88,8 @@ impl Transfer for RecordsToTransfer<'_> {
             RecordKind::Failover,
             RecordKind::Promotion,
             RecordKind::Removal,
+            RecordKind::Serving,
+            RecordKind::GivenUp,
         ];
         let unsaved = kinds.map(|kind| records.unsaved_lines(kind));
         writer.write(&Vec::from_iter(unsaved.into_iter().flatten()));
@@ -134,6 +137,7 @@ impl Ring {
             graceful: _,
             flushes: _,
             records: _,
+            evidence: _,
             locators: _,
             // Their proxies repeat them each second.
             evacuations: _,
@@ -191,6 +195,7 @@ impl Ring {
     /// The process before this one has handed over its sessions, and its lease with them. Before any input.
     pub fn restore_lease(&mut self, until: Mono) {
         self.tier.restore_lease(until);
+        self.evidence.serving.set_announced(true);
     }
 
     /// Takes the records of the old process, and publishes them. Call it before any input. Returns all records.
@@ -234,6 +239,7 @@ impl Ring {
         self.interrupted.restore(commands);
         self.tier.follow_predecessor();
         self.roll_calls.set_has_left(has_left);
+        self.evidence.serving.set_has_left(has_left);
         // Neighbours may connect, and send roll calls, before the old process has said which leases it has granted.
         self.roll_calls.presume_leases(&self.tier.mesh);
     }
@@ -247,6 +253,9 @@ impl Ring {
         };
         if knowledge.has_tasks {
             self.task_waits.set_needed();
+        }
+        if proxy_at(knowledge.me) != self.tier.mesh.me() {
+            Serving::forget(proxy_at(knowledge.me), &mut self.records, &mut self.tier);
         }
         let unfenced = knowledge.unfenced.iter().copied().map(proxy_at);
         self.tier

@@ -7,6 +7,7 @@ use super::drains::Draining;
 use super::driver::VoteObstacle;
 use super::leases::FencingStatus;
 use super::rules::RulesStatus;
+use crate::evidence::HeldUsers;
 use crate::moves::Moving;
 use crate::split::Split;
 use crate::users::Entry;
@@ -64,6 +65,8 @@ pub struct RingView {
     pub vote_obstacle: Option<VoteObstacle>,
     /// Users whose moves have been held for more than [`crate::availability::LONG_WAIT`].
     pub overdue_moves: usize,
+    /// The users whom a drain or a failover of this proxy cannot move. True: their backend is down.
+    pub held_users: Vec<(HeldUsers, bool)>,
     /// How the placement rules of other proxies differ.
     pub rules: RulesStatus,
     /// A neighbour whose `standby` settings differ.

@@ -30,8 +30,6 @@ pub struct RemoteUpdate {
     pub stamp: Option<Wall>,
     /// The assignment is being confirmed.
     pub weak: bool,
-    /// The user was moved a moment ago: a line with another backend may be older than the move.
-    pub late: bool,
     /// Who is remembered as having decided, if the line's backend is taken ([`Entry::decided_by`]).
     pub from: u16,
     /// Whether the line, or what is known here, may be of before a start.
@@ -464,7 +462,6 @@ fn choose(
             choose_later(entry, heard, stamp, snapshot, hearing)
         }
         (false, false) if snapshot.expiry.is_near(entry.stamp(), now) => heard.backend,
-        (false, false) if heard.late => ours,
         (false, false) => {
             // A login of now counts more than what another proxy may only remember. In answer to that everybody goes by
             // the address, or two whose clocks differ would never agree.

@@ -652,6 +652,9 @@ impl Shared {
         if under_master || !restart::leave(self.lookups.cores()) {
             self.lookups.stop();
         }
+        if sessions::are_left(&self.lookups.user_table().config().current()) {
+            self.ring.feed(Input::SessionsRemain);
+        }
         // Last of all: the users of the last lookups are still told to the others.
         self.ring.leave();
         if let Some(keep) = &self.keep {

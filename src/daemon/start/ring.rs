@@ -120,6 +120,8 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
     }
     if has_fencing {
         ring.enable_fencing();
+    } else if settings.director_fencing {
+        ring.require_evidence();
     }
     if let Some(partner) = partner {
         ring.recall_partner(partner);

@@ -96,6 +96,19 @@ pub fn learn(config: &Config) -> Vec<DovecotSession> {
     learnt
 }
 
+/// Whether Dovecot's login processes may relay sessions after this process has ended. Waits a second at most.
+pub fn are_left(config: &Config) -> bool {
+    if !config.serves_dovecot() || !config.director_fencing {
+        return false;
+    }
+    let mut has_session = false;
+    match list(config, LIMIT, &mut |_| has_session = true) {
+        Err(Unlisted::Cut(_)) => true,
+        // Sessions that this process cannot list it could not end either, so a move gains nothing by its return.
+        Ok(()) | Err(Unlisted::Nobody(_) | Unlisted::Off | Unlisted::Denied(_)) => has_session,
+    }
+}
+
 /// Why not all sessions were listed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Unlisted {

@@ -28,7 +28,7 @@ mod sessions_thread;
 #[cfg(test)]
 mod tests;
 
-pub use listing::{DovecotSession, Listed, Unlisted, User, learn, list};
+pub use listing::{DovecotSession, Listed, Unlisted, User, are_left, learn, list};
 pub use permissions::open_doors;
 
 /// The service of Dovecot's that ends sessions. Clients that all come to Homing itself have none there.

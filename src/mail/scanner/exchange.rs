@@ -141,6 +141,10 @@ impl Exchange {
         }
     }
 
+    pub fn has_said_bye(&self) -> bool {
+        self.mode == Mode::Ending
+    }
+
     pub fn outstanding(&self) -> Outstanding {
         let is_incomplete = self.sending == Sending::Rest;
         let is_idling = self.sending == Sending::Nothing && self.pending == Pending::Idle;

@@ -227,6 +227,21 @@ impl Scanner {
         }
     }
 
+    /// Whether the backend has announced the end of the session.
+    pub fn has_said_bye(&self) -> bool {
+        matches!(&self.framing, Framing::Commands(scanner) if scanner.exchange.has_said_bye())
+    }
+
+    /// Whether a command, IDLE included, lacks its response. Where the session cannot be followed, the client has sent the
+    /// last bytes.
+    pub fn lacks_response(&self) -> bool {
+        match self.outstanding() {
+            Outstanding::Nothing => false,
+            Outstanding::Response | Outstanding::Idle => true,
+            Outstanding::Unknown => self.activity() == Activity::Busy,
+        }
+    }
+
     /// What the backend still owes. Submission has no mailbox open, so its replies do not count.
     pub fn outstanding(&self) -> Outstanding {
         match &self.framing {

@@ -22,7 +22,7 @@ pub struct FencedBackends {
 }
 
 impl FencedBackends {
-    /// Notes the success of a command that has not run before `began`. An operator's `overrule` is no success.
+    /// Notes the success of a command that has not run before `began`, or an operator's word that the backend is off.
     pub fn record(&self, backend: BackendId, began: Mono) {
         let mut times = self.began.lock();
         if times.len() >= MAX_BACKENDS {

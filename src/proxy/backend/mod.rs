@@ -12,6 +12,7 @@
 //! | `in_service` | which backends are worth a probe |
 //! | `probed` | the result of a connection that only tests a port |
 //! | `kicks` | ends the processes that users have left at a backend, through its doveadm port |
+//! | `unclosed` | connections that their backend has not closed, or that were given up |
 //! | `resets` | why a connection is reset and not closed, for the log and the metrics |
 //! | `doveadm_passwords` | the passwords of doveadm's clients and backends |
 
@@ -26,4 +27,5 @@ pub(crate) mod resets;
 pub(crate) mod secured;
 pub(crate) mod session_probes;
 pub(crate) mod tls_choice;
+pub(crate) mod unclosed;
 pub(crate) mod unreachable;

@@ -249,12 +249,14 @@ impl Placement {
         }
         let known = key.and_then(|key| self.user_table.peek(key, clock::wall(), snapshot));
         let home = known.and_then(|entry| snapshot.backend(entry.backend()));
+        let hashed = key.and_then(|key| snapshot.backend(snapshot.choose(key)?));
         live.login_names().find_map(|name| {
             let kicked = KickedSession {
                 user: session.hash,
                 name: self.registry.sessions.naming().hash(name),
                 backend: key.map(|_| session.backend),
                 home: home.map(|it| it.id),
+                hashed: hashed.map(|it| it.id),
                 is_moving: known.is_some_and(|entry| entry.is_killing()),
             };
             self.registry.commands.lock().cause(kicked, snapshot, now)
@@ -285,6 +287,20 @@ impl Placement {
                 .keep_identity_alive(Via::Proxy, key, wall, snapshot);
         }
         found
+    }
+
+    /// Whether a user's next move waits for evidence of her connections to this backend. False also if she lives
+    /// elsewhere, or if the backend is getting another address.
+    pub fn awaits_evidence(&mut self, key: UserKey, backend: BackendId) -> bool {
+        let snapshot = self.snapshot.load();
+        let known = self.user_table.peek(key, clock::wall(), snapshot);
+        let slot = known.map(|entry| entry.backend());
+        let home = slot.or_else(|| snapshot.choose(key));
+        let home = home.and_then(|slot| snapshot.backend(slot));
+        self.is_local
+            && self.user_table.config().load().director_fencing
+            && home.is_some_and(|home| home.id == backend && home.shown.role.is_none())
+            && !snapshot.locators.is_changing(backend)
     }
 
     /// The snapshot as it is now.

@@ -9,6 +9,7 @@ use homing_core::ring::Kick;
 use homing_os::clock;
 use homing_wire::identity::BackendId;
 
+use super::session::{DEPARTING, UNWANTED};
 use super::{KickCommand, LiveSession, Registry, SessionCommand, SessionOwner};
 use crate::test_builds::keeps_moved_sessions;
 
@@ -44,6 +45,12 @@ impl Registry {
         if let EndSessions::Kicked(_) = request {
             Registry::mark_unwanted(&meant);
         }
+        if request.moved_user().is_some() {
+            let is_unannounced = matches!(request, EndSessions::Leaving { .. });
+            for live in &meant {
+                live.set_mark(DEPARTING, is_unannounced);
+            }
+        }
         let manners = self.decide_manners(request, &meant);
         if let Some(user) = request.moved_user() {
             self.allow_new_tasks(user);
@@ -75,6 +82,15 @@ impl Registry {
         let snapshot = mapped.map(|table| table.snapshot());
         found.retain(|live| request.includes(live.registered(), snapshot.as_deref()));
         found
+    }
+
+    /// Whether a user whom the ring has placed has a login, session or task at a backend.
+    pub(crate) fn has_connection(&self, user: UserHash, backend: BackendId) -> bool {
+        let is_there =
+            |live: &LiveSession| live.about.backend == backend && live.about.tag.is_some();
+        // A login has its session before it leaves their list.
+        let has_login = self.logins.of(Some(user)).iter().any(|it| is_there(it));
+        !keeps_moved_sessions() && (has_login || self.sessions.count(user, is_there) > 0)
     }
 
     /// Counts [`Registry::meant_by`]. Sessions that the other process of an upgrade has not listed yet count as one.
@@ -174,18 +190,19 @@ impl Registry {
         }
     }
 
-    /// The user of each session that was kicked and is still there.
+    /// The user of each session that was kicked and is still there, unless no move is announced for it yet.
     pub fn ending_users(&self) -> Vec<UserHash> {
         let mut ending = self.ending.lock();
         ending.retain(|live| live.strong_count() > 0);
         let alive = ending.iter().filter_map(Weak::upgrade);
-        alive.map(|live| live.about.hash).collect()
+        let awaited = alive.filter(|live| !live.has_mark(DEPARTING));
+        awaited.map(|live| live.about.hash).collect()
     }
 
     /// An operator kicks these sessions: they get no wake-up line when they end.
     pub(crate) fn mark_unwanted(sessions: &[Arc<LiveSession>]) {
         for live in sessions {
-            live.is_unwanted.store(true, Ordering::Relaxed);
+            live.set_mark(UNWANTED, true);
         }
     }
 

@@ -28,6 +28,11 @@ const MAX_COMMAND: usize = 40;
 /// as an older one may take.
 const LONG_TASK: u64 = 10 * Mono::SECOND;
 
+/// An operator has kicked the session: nobody wants its client back soon.
+pub(super) const UNWANTED: u8 = 1;
+/// The session's kick comes before its user's move is announced, so no roll call need list it.
+pub(super) const DEPARTING: u8 = 2;
+
 /// What marks a pending login among the sessions that an upgrade lists.
 pub(crate) const PENDING_LOGIN: &str = "login";
 
@@ -204,8 +209,8 @@ pub struct LiveSession {
     active: AtomicU64,
     /// The number of its [`Activity`].
     under_way: AtomicU8,
-    /// An operator has kicked it: nobody wants its client back soon.
-    pub(super) is_unwanted: AtomicBool,
+    /// [`UNWANTED`] and [`DEPARTING`]. A byte for each would make every session 8 bytes larger.
+    marks: AtomicU8,
     /// A kick is on its way to its thread, or has arrived.
     pub(super) is_kicked: AtomicBool,
     /// The session's kick is graceful, for the [`GracefulEnd`] of this number. 0: it is not.
@@ -240,7 +245,7 @@ impl LiveSession {
             since,
             active: AtomicU64::new(since.0),
             under_way: AtomicU8::new(Activity::Busy as u8),
-            is_unwanted: AtomicBool::new(false),
+            marks: AtomicU8::new(0),
             is_kicked: AtomicBool::new(false),
             graceful_end: AtomicU8::new(0),
             to_backend: AtomicU64::new(0),
@@ -410,7 +415,18 @@ impl LiveSession {
 
     /// Whether an operator has kicked it. Its client then gets no wake-up line.
     pub fn is_unwanted(&self) -> bool {
-        self.is_unwanted.load(Ordering::Relaxed)
+        self.has_mark(UNWANTED)
+    }
+
+    pub(super) fn has_mark(&self, mark: u8) -> bool {
+        self.marks.load(Ordering::Relaxed) & mark != 0
+    }
+
+    pub(super) fn set_mark(&self, mark: u8, is_set: bool) {
+        match is_set {
+            true => self.marks.fetch_or(mark, Ordering::Relaxed),
+            false => self.marks.fetch_and(!mark, Ordering::Relaxed),
+        };
     }
 
     /// Bytes sent to the backend, and to the client.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_core::Mono;
+use homing_core::evidence::{Doubt, LastWords};
 use homing_mail::Secret;
 use homing_mail::log::named;
 use homing_mail::scanner::{Activity, Outstanding, Violation};
@@ -20,7 +21,7 @@ use crate::backend::unreachable::is_silence;
 use crate::sockets::buffers::Side;
 use crate::sockets::lingering::{LINGER_TIMEOUT, close_at_once, untaken};
 use crate::thread::client_end::ClientEnd;
-use crate::thread::closing::EndedConnection;
+use crate::thread::closing::{EndedConnection, backend_end, last_words};
 use crate::thread::context::SessionContext;
 
 const BY_CLIENT: &str = "Disconnected by client";
@@ -58,6 +59,11 @@ impl Relay {
         self.wake_client(context);
         // After a failure of TLS the connection is still open.
         let is_open = error.is_some() && !tcp::has_closed(context.io.fd(self.backend.sock));
+        if let Some(doubt) = backend_end(error).doubt(self.last_words(context.now))
+            && !is_open
+        {
+            context.give_up(self.entered.live(), doubt);
+        }
         Break(RelayEnd {
             backend: if is_open {
                 BackendClose::InOrder
@@ -66,6 +72,11 @@ impl Relay {
             },
             is_truncated: !self.client.has_finished() && is_cut(&self.backend),
         })
+    }
+
+    fn last_words(&self, now: Mono) -> LastWords {
+        let silence = now.duration_since(self.entered.live().active());
+        last_words(&self.scanner, self.backend.has_tls(), silence)
     }
 
     /// If the client has finished, its backend still gets all commands, and may answer them. Once the backend has
@@ -159,6 +170,7 @@ impl Relay {
         context: &mut SessionContext<'_>,
     ) -> ControlFlow<RelayEnd> {
         context.link.proxy.counts.time_out(Side::Backend);
+        context.give_up(self.entered.live(), Doubt::Reset);
         self.abort(BACKEND_TIMEOUT, ResetReason::Timeout, context)
     }
 
@@ -279,6 +291,7 @@ impl Relay {
             self.entered.set_activity(Activity::Quiet);
         }
         context.close_backend(EndedConnection {
+            last_words: Some(self.last_words(context.now)),
             stream: self.backend,
             backend: self.entered.live().about.address(),
             connected: self.entered.live().since,

@@ -18,10 +18,12 @@ use super::context::{LinkOwner, RoutedContext};
 use super::hold::Hold;
 use super::link::RoutedLink;
 use crate::backend::link::Caller;
+use crate::backend::unreachable::is_silence;
 use crate::sockets::keepalive::keep_alive;
 use crate::sockets::lingering::close_at_once;
-use crate::thread::closing::EndedConnection;
+use crate::thread::closing::{EndedConnection, backend_end};
 use crate::token::Token;
+use homing_core::evidence::LastWords;
 
 /// Sets the socket options for a doveadm command, which may be silent for hours. Other requests have timeouts.
 fn prepare_for_command(socket: BorrowedFd<'_>) {
@@ -172,6 +174,10 @@ impl Client {
             driver::Event::Ended(_, error) => {
                 let error = error.unwrap_or_else(|| io::ErrorKind::UnexpectedEof.into());
                 let address = link.address();
+                // A reused link may have ended while it was idle.
+                if link.is_announced && (is_silence(&error) || !link.is_reused()) {
+                    self.give_up_tasks(address, &error, env);
+                }
                 self.note_error(address, &error, env);
                 self.link_failed(id, error.to_string(), env);
             }
@@ -258,6 +264,25 @@ impl Client {
         }
     }
 
+    /// The tasks at this backend will get no final reply, and their processes may go on.
+    fn give_up_tasks(
+        &self,
+        backend: BackendService,
+        error: &io::Error,
+        env: &mut RoutedContext<'_>,
+    ) {
+        let Some(doubt) = backend_end(Some(error)).doubt(LastWords::default()) else {
+            return;
+        };
+        for session in self
+            .holds
+            .values()
+            .filter_map(|hold| hold.session_at(backend))
+        {
+            env.give_up(session.live(), doubt);
+        }
+    }
+
     /// Tells the holds at this backend why they fail.
     fn blame(&mut self, backend: BackendService, source: FailureSource) {
         for hold in self.holds.values_mut() {
@@ -319,6 +344,7 @@ impl Client {
             scanner: None,
             sends_close_notify: true,
             is_superseded: false,
+            last_words: None,
         });
     }
 

@@ -7,9 +7,11 @@ use super::auth_checks::Checks;
 use super::closing::{ClosingBackends, ClosingContext, EndedConnection};
 use crate::limits::budget::Budget;
 use crate::placement::Placement;
+use crate::registry::LiveSession;
 use crate::thread_link::ThreadLink;
 use crate::timers::{TimerQueue, since};
 use homing_core::Mono;
+use homing_core::evidence::Doubt;
 use homing_os::driver::{self, Driver};
 
 /// The parts of a mail thread that its connections share.
@@ -58,6 +60,7 @@ impl ThreadResources {
             unreachable: &self.link.proxy.unreachable,
             backend_kicks: &self.link.proxy.backend_kicks,
             fenced_backends: &self.link.proxy.fenced_backends,
+            unclosed: &self.link.proxy.unclosed,
             now,
         };
         (&mut self.closing, context)
@@ -87,16 +90,27 @@ impl<Common> SessionContext<'_, Common> {
 
     /// See [`ClosingBackends::close`].
     pub fn close_backend(&mut self, ended: EndedConnection) {
-        let mut context = ClosingContext {
+        let (closing, mut context) = self.closing_context();
+        closing.close(ended, &mut context);
+    }
+
+    /// See [`ClosingContext::give_up`].
+    pub fn give_up(&mut self, session: &LiveSession, doubt: Doubt) {
+        self.closing_context().1.give_up(session, doubt);
+    }
+
+    fn closing_context(&mut self) -> (&mut ClosingBackends, ClosingContext<'_>) {
+        let context = ClosingContext {
             io: self.io,
             placement: self.placement,
             timers: self.timers,
             unreachable: &self.link.proxy.unreachable,
             backend_kicks: &self.link.proxy.backend_kicks,
             fenced_backends: &self.link.proxy.fenced_backends,
+            unclosed: &self.link.proxy.unclosed,
             now: self.now,
         };
-        self.closing.close(ended, &mut context);
+        (self.closing, context)
     }
 }
 

@@ -98,6 +98,11 @@ impl DrainRow {
     pub fn is_done(&self) -> bool {
         self.state == "done"
     }
+
+    /// Whether users stay because their processes may still run.
+    pub fn is_held(&self) -> bool {
+        self.state == "held"
+    }
 }
 
 row_codec!(DrainRow, "HOMING-DRAIN-LIST": backend, rate, state, moved, weight, begun; proxy, until);

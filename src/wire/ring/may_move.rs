@@ -53,7 +53,15 @@ impl Task {
         text
     }
 
-    fn read(fields: &mut Fields<'_>) -> Result<Task, RingError> {
+    pub(super) fn push(&self, out: &mut Vec<u8>) {
+        push_proxy(self.proxy, out);
+        push_field(self.hash.get(), out);
+        push_field(self.seconds, out);
+        push_text(self.activity.as_bytes(), out);
+        push_text(self.user.as_bytes(), out);
+    }
+
+    pub(super) fn read(fields: &mut Fields<'_>) -> Result<Task, RingError> {
         Ok(Task {
             proxy: fields.proxy()?,
             hash: fields.hash()?,
@@ -94,11 +102,7 @@ impl MayMove {
             push_field(number, out);
         }
         if let Some(task) = &self.task {
-            push_proxy(task.proxy, out);
-            push_field(task.hash.get(), out);
-            push_field(task.seconds, out);
-            push_text(task.activity.as_bytes(), out);
-            push_text(task.user.as_bytes(), out);
+            task.push(out);
         }
     }
 }

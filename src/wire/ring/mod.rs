@@ -23,6 +23,7 @@ mod homes;
 mod level;
 mod locate;
 mod login_news;
+mod may_leave;
 mod may_move;
 mod pace;
 mod parse;
@@ -46,6 +47,7 @@ pub use homes::{
 pub use level::RingLevel;
 pub use locate::{LocatePoll, LocateVotes};
 pub use login_news::{LoginLine, LoginNews, MAX_ACCOUNT, NewsKind, WrongPassword};
+pub use may_leave::{Closure, MAX_MAY_LEAVE, MayLeave};
 pub use may_move::{MAX_MAY_MOVE, MayMove, Task};
 pub use pace::{PaceFlags, PaceQuestion};
 pub use parse::{Line, Received, parse};
@@ -275,6 +277,8 @@ pub enum Command<'a> {
     Keepalive,
     /// `MAY-MOVE`: is none under way for these users?
     MayMove(MayMove),
+    /// `MAY-LEAVE`: has a backend closed all connections of these users?
+    MayLeave(MayLeave),
     /// `EVACUATE`, `MOVE-FIRST`: a backend that is down is being flushed; one of its users waits.
     Evacuation(EvacuationLine),
     /// `PACE`: how fast may drains and rebalances move users?

@@ -8,7 +8,7 @@ use super::fields::{Fields, text, time_of, u64_of};
 use super::{
     ALONE_FIELD, AnswerPart, Broadcast, CONSISTENT_HASHING, Command, Context, Drain, HOMING_FIELD,
     HandUser, HandUsers, HomesRound, Host, JOINING_FIELD, JoinKind, Load, MAJOR, MAX_LINE,
-    MAX_WEIGHT, MINOR_USER_TIME, MayMove, Moved, Origin, PROTOCOL, Query, RECALLS_FIELD,
+    MAX_WEIGHT, MINOR_USER_TIME, MayLeave, MayMove, Moved, Origin, PROTOCOL, Query, RECALLS_FIELD,
     RecordLine, RingError, Role, RollCall, STALLED_FIELD, Segment, Settings, Stage, Stamps, Sync,
     TLS_FIELD, UPGRADED_FIELD, quiet, usual,
 };
@@ -321,6 +321,7 @@ fn between_homing<'a>(word: &[u8], rest: Option<&'a [u8]>) -> Result<Command<'a>
         b"GOODBYE" => Command::Goodbye(Fields::new("GOODBYE", rest).at_least(1)?.u32("number")?),
         b"KEEPALIVE" => Command::Keepalive,
         b"ASK-FIRST" => Command::AskFirst,
+        b"MAY-LEAVE" => Command::MayLeave(MayLeave::read(Fields::new("MAY-LEAVE", rest))?),
         b"MAY-MOVE" => Command::MayMove(MayMove::read(Fields::new("MAY-MOVE", rest))?),
         b"EVACUATE" => Command::Evacuation(super::EvacuationLine::read(
             Fields::new("EVACUATE", rest),

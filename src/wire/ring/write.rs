@@ -80,7 +80,7 @@ impl Command<'_> {
             | Command::Ballot(_)
             | Command::Home(_)
             | Command::HomeSums(_) => RingLevel::HOMING,
-            Command::Goodbye(_) => RingLevel::V21,
+            Command::Goodbye(_) | Command::MayLeave(_) => RingLevel::V21,
             _ => RingLevel::Dovecot,
         }
     }
@@ -211,6 +211,7 @@ impl Command<'_> {
             Command::Keepalive => word(b"KEEPALIVE", out),
             Command::AskFirst => word(b"ASK-FIRST", out),
             Command::MayMove(question) => question.push(out),
+            Command::MayLeave(question) => question.push(out),
             Command::Evacuation(line) => line.push(out),
             Command::Pace(question) => question.push(out),
             Command::Record(line) => line.push(out),

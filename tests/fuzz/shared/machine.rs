@@ -8,14 +8,14 @@ use std::time::Duration;
 use homing::core::homes::{HomeVerdict, LocalHomes};
 use homing::core::registry::EndSessions;
 use homing::core::ring::{
-    ConnId, Input, Kick, Limits, LocalProxy, LocalTask, MAX_REQUESTS, Now, Output, Request, Ring,
-    Table, Ticket, Tls,
+    BackendConnections, Clientele, ConnId, GivenUpConnection, Input, Kick, Limits, LocalProxy,
+    LocalTask, MAX_REQUESTS, Now, OpenConnections, Output, Request, Ring, Table, Ticket, Tls,
 };
 use homing::core::snapshot::Snapshot;
 use homing::core::snapshot_builder::{Config, Seed, SnapshotBuilder};
 use homing::core::user_hash::Template;
 use homing::core::users::{Decision, Note, SHARDS, Shard, shard_of};
-use homing::core::{Refusal, TagId, UserHash, UserKey, Via, Wall};
+use homing::core::{Mono, Refusal, TagId, UserHash, UserKey, Via, Wall};
 use homing::wire::identity::BackendId;
 use homing::wire::ring::{HomeQuestion, LoginNews, MemberId, QuietTest, Role};
 
@@ -63,6 +63,30 @@ struct Users {
     published: u64,
     full: bool,
     touched: BTreeSet<usize>,
+}
+
+impl BackendConnections for Users {
+    fn clientele(&self) -> Clientele {
+        Clientele::Direct
+    }
+
+    fn open_connections(&self, _: UserHash, _: BackendId) -> OpenConnections {
+        OpenConnections::None
+    }
+
+    fn take_given_up(&mut self, _: bool) -> Vec<GivenUpConnection> {
+        Vec::new()
+    }
+
+    fn backend_is_off(&mut self, _: BackendId) {}
+
+    fn can_kick_at(&self, _: BackendId) -> bool {
+        false
+    }
+
+    fn kick_at(&mut self, _: UserHash, _: BackendId) -> Option<Mono> {
+        None
+    }
 }
 
 /// A proxy without clients.

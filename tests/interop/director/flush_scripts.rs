@@ -244,7 +244,10 @@ fn are_flushed(case: Case, stage: &Stage) {
     stage.write("flush.go", "");
     let answer = client.answer(&visit);
     assert_eq!(answer["backend"], target, "{answer}");
-    heartbeat.in_time("landing after the script", now() - began, DELAY / 2);
+    // Dovecot's director takes a script's success for the end of the old processes.
+    let (took, delay) = (now() - began, DELAY * u32::from(is_homing));
+    assert!(took >= delay, "landed after {took:?}");
+    heartbeat.in_time("landing after the script", took, delay + DELAY / 2);
 
     let began = now();
     let target = stage.order("fail", "fails");

@@ -389,8 +389,10 @@ fn move_from_stopped_process(version: Version) {
 }
 
 #[test]
-fn moves_stop_waiting_for_a_frozen_backend_and_spare_a_user_who_is_back() {
-    let tier = KickTier::start(Version::V24, with_doveadm_without_tls);
+fn moves_by_timeouts_stop_waiting_for_a_frozen_backend_and_spare_a_user_who_is_back() {
+    let tier = KickTier::start(Version::V24, |homing, site| {
+        with_doveadm_without_tls(homing, site).set("director_fencing", "false")
+    });
     let _sessions = [ANN, BOB].map(|user| tier.log_in_at_first(user));
     tier.mixed.backends[0].signal_service("imap", libc::SIGSTOP);
     let [_old, mut of_returned_user] = [ANN, BOB].map(|user| tier.log_in(BACKENDS[0], user));

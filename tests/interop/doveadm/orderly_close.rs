@@ -297,7 +297,7 @@ fn a_process_that_does_not_close_is_kicked(version: Version) {
     kill(process, Signal::SIGSTOP).unwrap();
     thread::scope(|scope| {
         scope.spawn(|| rig.command("move ann NEW"));
-        rig.tier.proxies[0].wait_said("the backend has not closed it in time");
+        rig.tier.proxies[0].wait_said("has not closed a connection in time");
         resume_when_kicked(process);
     });
     wait_until("the process ends", PATIENCE, || !rig.has_process("ann"));

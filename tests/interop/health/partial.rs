@@ -17,6 +17,8 @@ const AT_ONCE: Duration = Duration::from_secs(25);
 fn start(count: usize) -> Tier<Mock> {
     let tier = checked_mocks(count)
         .set("health_slow_start", "\"0\"")
+        // Behind Dovecot's login processes nobody would leave a backend that only fails its checks.
+        .set("director_fencing", "false")
         .start();
     for at in 0..count {
         tier.proxies[0].wait_state(tier.backend_ip(at), "imap", "up");

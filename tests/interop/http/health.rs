@@ -159,7 +159,7 @@ fn a_fence_command_that_fails_is_shown_everywhere_and_can_be_overruled() {
     by_observer.send(&stage.tcp()).expect(403);
     stage.admin("POST", &path("127.61.0.99"), "").expect(404);
     stage.admin("POST", &path("nonsense"), "").expect(400);
-    stage.admin("POST", &path("127.61.0.12"), "").expect(409);
+    stage.admin("POST", &path("127.61.0.12"), "").expect(200);
     assert_eq!(
         stage.get(&format!("/api/v1/backends/{DOWN}"))["state"],
         "up"

@@ -26,10 +26,12 @@ fn start(settings: &[(&str, &str)]) -> Tier<LmtpBackend, Line> {
         builder = builder.set(key, value);
     }
     let tier = builder.start_upgradable();
-    // With fencing that takes a lease.
-    wait_until("Ann is moved", || {
-        tier.run(ASKED, &["move", "ann", &tier.backend(0)]).0 == 0
-    });
+    // With fencing that takes a lease. The second command is refused until the first move is over.
+    for _ in 0..2 {
+        wait_until("Ann is moved", || {
+            tier.run(ASKED, &["move", "ann", &tier.backend(0)]).0 == 0
+        });
+    }
     tier
 }
 
@@ -133,13 +135,18 @@ fn a_move_fails_when_its_time_is_over_and_a_drain_tries_again() {
 }
 
 #[test]
-fn failover_does_not_wait() {
+fn a_failover_ends_a_delivery_and_waits_for_evidence() {
     let tier = start(&[]);
     let mut hanging = hang(&tier, "ann");
     tier.answer(ASKED, &["down", &tier.backend(0)]);
-    tier.answer(ASKED, &["flush", &tier.backend(0)]);
+    let (status, _, errors) = tier.run(ASKED, &["flush", &tier.backend(0)]);
+    assert!(status == 75 && errors.contains("overrule"), "{errors}");
     assert_eq!(codes(&mut hanging, 1), ["451"]);
-    wait_until("the connection is reset", || tier.backends[0].was_reset());
+    assert_eq!(tier.backend_of(ASKED, "ann"), Some(0));
+    tier.backends[0].set(Fault::None);
+    wait_until("the backend has closed the connection", || {
+        tier.run(ASKED, &["flush", &tier.backend(0)]).0 == 0
+    });
     assert!(deliver(&mut hanging, "ann", b"hello\r\n").starts_with("250 "));
     assert_eq!(copies(&tier), [1, 1]);
 }

@@ -8,7 +8,7 @@ use nix::sys::signal::Signal;
 use crate::process::rig::lmtp_backend::{
     Fault, LmtpBackend, codes, connect, deliver, envelope, hang, home, lmtp_tier, send, wait_metric,
 };
-use crate::process::rig::stage::{give, metric};
+use crate::process::rig::stage::{give, metric, order};
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::wait_until;
 use homing_kit::tier::{IMAP_PORT, Tier};
@@ -96,7 +96,8 @@ fn a_failover_ends_the_wait_for_a_stalled_backend() {
     });
     let stalled = home(&tier, "ann").address.ip().to_string();
     give(proxy, &["down", &stalled]);
-    give(proxy, &["flush", &stalled]);
+    let (status, said) = order(&proxy.site, &["flush", &stalled]);
+    assert!(status == 75 && said.contains("1 user stays"), "{said}");
     let answer = waiting.line();
     assert!(answer.starts_with("451 4.4.0 <ann> Proxy failed (aborted"));
     wait_metric(&proxy.site, DUPLICATES, STALLED_LIMIT as u64);

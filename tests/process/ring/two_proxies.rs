@@ -90,6 +90,14 @@ fn a_half_serves_and_moves_nobody_until_the_other_is_removed_by_force() {
     let command = command.replace("10.1.0.3", &tier.proxy(1));
     let words = Vec::from_iter(command.split_whitespace().skip(1));
     tier.expect(&words, 0, "reach no backend");
+    // The removal does not end the processes that the lost proxy has left at the backend.
+    wait_until("the move names the lost proxy", || {
+        let (status, _, errors) = tier.run(0, &["user", "move", "ann", &other, "--now"]);
+        assert_eq!(status, 75, "{errors}");
+        errors.contains("health overrule")
+    });
+    let old = tier.backend(tier.backend_of(0, "ann").unwrap());
+    tier.answer(0, &["backend", "health", "overrule", &old]);
     move_ann(&tier);
     assert!(!session.is_answered());
 

@@ -114,6 +114,8 @@ fn a_site_and_the_witness_serve_all_users_until_the_other_site_returns() {
     tier.wait_for_ring();
     wait_for_decision(&tier, "in service");
     assert_eq!(served_by(&tier, 3, &moving), Some(0));
+    // In place of 31 minutes, or a doveadm port.
+    tier.answer(0, &["backend", "health", "overrule", &tier.backend(0)]);
     run_recipe(
         &tier,
         &block("docs/guides/two-sites.md", "bash", "rebalance"),

@@ -1,7 +1,8 @@
 //! How sessions end: by their peers, by commands, and in maintenance.
 
 pub mod doveadm;
-pub mod graceful;
+pub mod evidence;
+mod graceful;
 pub mod half_close;
 pub mod kicks;
 #[cfg(feature = "interop")]

@@ -37,12 +37,12 @@ fn log_in(mut socket: TcpStream, sessions: &Sender<TcpStream>) -> std::io::Resul
 }
 
 /// Starts a proxy before two backends, and logs ann in. Returns also her client, and the backend's end of her session.
-fn start_session() -> (Tier<()>, Client, TcpStream) {
+pub(super) fn start_session() -> (Tier<()>, Client, TcpStream) {
     start_session_with(|builder| builder)
 }
 
 /// As [`start_session`], with further settings.
-fn start_session_with(
+pub(super) fn start_session_with(
     configure: impl FnOnce(Builder<()>) -> Builder<()>,
 ) -> (Tier<()>, Client, TcpStream) {
     let (sender, sessions) = channel();
@@ -66,12 +66,12 @@ fn start_session_with(
 }
 
 /// The backend that does not have this session.
-fn other_backend(tier: &Tier<()>, session: &TcpStream) -> String {
+pub(super) fn other_backend(tier: &Tier<()>, session: &TcpStream) -> String {
     let is_at_first = session.local_addr().unwrap().ip() == tier.backend_ip(0);
     tier.backend(usize::from(is_at_first))
 }
 
-fn resets(proxy: &Homing, reason: &str) -> String {
+pub(super) fn resets(proxy: &Homing, reason: &str) -> String {
     let metrics = http(&proxy.site, "/metrics");
     let name = format!("homing_mail_backend_resets_total{{reason=\"{reason}\"}} ");
     let mut samples = metrics.lines().filter_map(|line| line.strip_prefix(&name));
@@ -79,7 +79,7 @@ fn resets(proxy: &Homing, reason: &str) -> String {
 }
 
 /// All that the proxy still sends. A reset fails the test.
-fn read_to_close(backend: &mut TcpStream) -> String {
+pub(super) fn read_to_close(backend: &mut TcpStream) -> String {
     let mut rest = String::new();
     backend.read_to_string(&mut rest).expect("an orderly close");
     rest
@@ -100,7 +100,7 @@ fn a_move_is_confirmed_only_when_the_backend_has_closed() {
         let is_waiting =
             !moving.is_finished() && list(proxy, &["user", "sessions", "--local"]).len() == 1;
         // A very slow machine may have used up the proxy's limit.
-        assert!(is_waiting || resets(proxy, "timeout") == "1.0");
+        assert!(is_waiting || proxy.log().contains("has not closed"));
         drop(backend);
     });
     assert_eq!(list(proxy, &["user", "sessions", "--local"]).len(), 0);
@@ -141,8 +141,9 @@ fn a_client_that_reads_nothing_does_not_keep_the_backend_from_closing() {
 }
 
 #[test]
-fn a_backend_that_does_not_close_is_reset_and_counted() {
-    let (tier, _client, mut backend) = start_session();
+fn without_fencing_a_backend_that_does_not_close_is_reset_and_counted() {
+    let (tier, _client, mut backend) =
+        start_session_with(|builder| builder.set("director_fencing", "false"));
     let proxy = &tier.proxies[0];
     give(proxy, &["move", "ann", &other_backend(&tier, &backend)]);
     assert_eq!(read_to_close(&mut backend), "");
@@ -161,7 +162,7 @@ fn the_session_of_a_client_that_is_gone_lasts_until_the_backend_has_closed() {
     drop(client);
     assert_eq!(read_to_close(&mut backend), "");
     let is_listed = list(proxy, &["user", "sessions", "--local"]).len() == 1;
-    assert!(is_listed || resets(proxy, "timeout") == "1.0");
+    assert!(is_listed || proxy.log().contains("has not closed"));
     drop(backend);
     wait_until("no session is left", || {
         list(proxy, &["user", "sessions", "--local"]).is_empty()
@@ -185,15 +186,17 @@ fn a_stop_reads_until_the_backend_has_closed() {
 }
 
 /// As [`start_session`]. Then ann's backend fails its check, and never closes her connection.
-fn fail_backend(fence_command: &str) -> (Tier<()>, Client, TcpStream) {
+pub(super) fn fail_backend(fence_command: Option<&str>) -> (Tier<()>, Client, TcpStream) {
     const CHECK_PORT: u16 = IMAP_BACKEND_PORT + 7;
     let check = format!(
         "[[health_check]]\nprotocol = 'imap'\nport = {CHECK_PORT}\ninterval = '1 s'\nrise = 1\n"
     );
     let (tier, client, backend) = start_session_with(|builder| {
-        builder
-            .set("health_fence_command", &format!("{fence_command:?}"))
-            .append(&check)
+        match fence_command {
+            Some(command) => builder.set("health_fence_command", &format!("{command:?}")),
+            None => builder,
+        }
+        .append(&check)
     });
     let has_failed = Arc::new(AtomicBool::new(false));
     for number in 0..2 {
@@ -221,7 +224,7 @@ fn fail_backend(fence_command: &str) -> (Tier<()>, Client, TcpStream) {
 
 #[test]
 fn a_move_does_not_wait_for_a_backend_that_the_fence_command_has_stopped() {
-    let (tier, _client, _backend) = fail_backend("/bin/true");
+    let (tier, _client, _backend) = fail_backend(Some("/bin/true"));
     let proxy = &tier.proxies[0];
     wait_until("the session ends", || {
         list(proxy, &["user", "sessions", "--local"]).is_empty()
@@ -237,7 +240,7 @@ fn a_move_does_not_wait_for_a_backend_that_the_fence_command_has_stopped() {
 
 #[test]
 fn a_move_waits_for_a_backend_whose_fence_command_was_overruled() {
-    let (tier, _client, backend) = fail_backend("/bin/false");
+    let (tier, _client, backend) = fail_backend(Some("/bin/false"));
     let proxy = &tier.proxies[0];
     proxy.wait_said("exit status: 1");
     let victim = backend.local_addr().unwrap().ip().to_string();
@@ -245,6 +248,7 @@ fn a_move_waits_for_a_backend_whose_fence_command_was_overruled() {
     wait_until("the session ends", || {
         list(proxy, &["user", "sessions", "--local"]).is_empty()
     });
+    // It responds to its check, so it is not switched off.
+    proxy.wait_said("has not closed a connection in time");
     assert_eq!(resets(proxy, "backend_fenced"), "0.0");
-    assert_eq!(resets(proxy, "timeout"), "1.0");
 }

@@ -1,10 +1,10 @@
-//! An operator overrules the fence command for a failed backend.
+//! An operator says that the old processes of a backend are gone.
 
 use super::Handlers;
 use homing_api::outcome::Outcome;
 use homing_api::requests::{ApiError, Completed, Handle, Handled, OverruleFence};
 use homing_cluster::messages::health::Message;
-use homing_core::health::Decision;
+use homing_core::ring::Request;
 
 impl Handle<OverruleFence> for Handlers<'_> {
     fn handle(&self, request: OverruleFence) -> Handled<Completed> {
@@ -17,14 +17,10 @@ impl Handle<OverruleFence> for Handlers<'_> {
                 "{address}: doesn't exist: `homing status` shows the backends"
             )));
         }
-        let checks = daemon.health.rows();
-        let check = checks.iter().find(|row| row.backend == address);
-        if !check.is_some_and(|row| matches!(row.decision, Decision::Unfenced(_))) {
-            return Err(ApiError::Refused(format!(
-                "{address}: it does not wait for the fence command: `homing backend health` shows its state"
-            )));
+        // A half refuses the change.
+        if snapshot.half.is_none() {
+            daemon.health.send(Message::OverruleFence(address));
         }
-        daemon.health.send(Message::OverruleFence(address));
-        Ok(Outcome::Reply(Completed::Done))
+        Ok(Outcome::Change(Request::Overrule(address)))
     }
 }

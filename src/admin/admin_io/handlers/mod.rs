@@ -6,7 +6,7 @@
 //! | `copies` | the steps of a migration at the backends |
 //! | `proxies` | the name of a proxy that is added |
 //! | `failback` | a tag goes to its standby, or returns to its primaries |
-//! | `fence_command` | an operator overrules the fence command |
+//! | `fence_command` | an operator says that the old processes of a backend are gone |
 //! | `home_records` | the homes that Homing has changed |
 //! | `move_rates` | how fast the tier can move users |
 //! | `probes` | connections that test backends |

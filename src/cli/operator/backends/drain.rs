@@ -18,6 +18,7 @@ use crate::operator::display::output::{self, Table, cell};
 use crate::operator::display::sessions;
 use crate::operator::failure::{Code, Failure, Outcome};
 use crate::operator::options::args::DrainArgs;
+use crate::operator::tier::verdict;
 use crate::operator::{Done, connect};
 use homing_api::documents::Drain;
 use homing_api::operator::backends::BackendChange;
@@ -185,6 +186,7 @@ fn look(client: &mut Client) -> Result<(Vec<DrainRow>, Vec<Host>), Failure> {
 /// Waits until no user is left, or a drain has ended otherwise.
 fn wait(mut client: Client, common: &AdminOptions, targets: &[BackendId]) -> Done {
     let bar = bar();
+    let mut has_warned = false;
     loop {
         let (drains, backends) = look(&mut client)?;
         let find = |backend: &BackendId| drains.iter().find(|drain| drain.backend == *backend);
@@ -197,6 +199,9 @@ fn wait(mut client: Client, common: &AdminOptions, targets: &[BackendId]) -> Don
             bar.set_length(moved + left);
             bar.set_position(moved);
             bar.set_message(states.join(", "));
+        }
+        if !has_warned && found.iter().any(|drain| drain.is_held()) {
+            has_warned = warn_of_held_users(&mut client);
         }
         let is_over = found.iter().all(|drain| drain.is_done());
         if !is_over && found.len() == targets.len() {
@@ -233,6 +238,18 @@ fn wait(mut client: Client, common: &AdminOptions, targets: &[BackendId]) -> Don
         show(common, &rows, proxies.as_deref())?;
         return Ok(outcome);
     }
+}
+
+/// Says why users stay, for how long, and what ends the wait. Returns false if the status does not say that yet.
+fn warn_of_held_users(client: &mut Client) -> bool {
+    let findings = verdict::ask(client).map_or_else(Vec::new, |verdict| verdict.findings);
+    let mut held = findings
+        .iter()
+        .filter(|it| it.code == "drain_held")
+        .peekable();
+    let is_known = held.peek().is_some();
+    held.for_each(|finding| eprintln!("homing: {}", output::safe(&finding.text)));
+    is_known
 }
 
 /// A progress bar for people; nothing when standard error goes to a file.

@@ -43,7 +43,7 @@ pub(crate) fn run(args: &HealthArgs) -> Done {
     }
 }
 
-/// Has failed backends count as fenced.
+/// Has the old processes of backends count as gone.
 fn overrule(args: &BackendArgs) -> Done {
     let mut client = connect_to_homing(&args.common)?;
     let mut outcome = Outcome::default();
@@ -59,7 +59,7 @@ fn overrule(args: &BackendArgs) -> Done {
     } else {
         for backend in overruled {
             output::print(&format!(
-                "{backend}: it counts as fenced, and health moves its users\n"
+                "{backend}: its old processes count as gone, so its users may move\n"
             ))?;
         }
     }

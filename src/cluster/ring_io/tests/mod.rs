@@ -166,6 +166,8 @@ impl Machine for Script {
             | Input::Promoted(..)
             | Input::QuietInquiries
             | Input::VotesSaved(_)
+            | Input::GivenUp
+            | Input::SessionsRemain
             | Input::Audit(_) => Recorded::Other,
         };
         self.recorded.push(recorded);

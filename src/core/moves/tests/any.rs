@@ -10,7 +10,7 @@ enum Step {
     Kicked(UserKey),
     Killed(UserHash),
     Everywhere(UserHash),
-    Flushed(UserKey, bool),
+    Flushed(UserKey),
     Forget(UserKey),
     Tick,
     Wait(u64),
@@ -45,7 +45,7 @@ fn step() -> impl Strategy<Value = Step> {
         3 => key().prop_map(Step::Kicked),
         3 => hash().prop_map(Step::Killed),
         2 => hash().prop_map(Step::Everywhere),
-        2 => (key(), any::<bool>()).prop_map(|(key, succeeded)| Step::Flushed(key, succeeded)),
+        2 => key().prop_map(Step::Flushed),
         1 => key().prop_map(Step::Forget),
         2 => Just(Step::Tick),
         2 => (0..20 * SECOND).prop_map(Step::Wait),
@@ -119,7 +119,7 @@ impl Observer {
                     seen.kicking = false;
                 }
             }
-            Step::Flushed(key, _) => {
+            Step::Flushed(key) => {
                 if let Some(seen) = self.seen.get_mut(&key) {
                     seen.scripting = false;
                 }
@@ -143,7 +143,7 @@ fn take(moves: &mut Moves, step: Step, context: &mut Context) -> Vec<Effect> {
         Step::Kicked(key) => moves.kicked(key, context, &mut out),
         Step::Killed(hash) => moves.killed(hash, context, &mut out),
         Step::Everywhere(hash) => moves.killed_everywhere(hash, context, &mut out),
-        Step::Flushed(key, succeeded) => moves.flushed(key, succeeded, context, &mut out),
+        Step::Flushed(key) => moves.flushed(key, context),
         Step::Forget(key) => moves.forget(key, &mut out),
         Step::Tick => moves.tick(context.now, &mut out),
         Step::Wait(time) => context.now.0 += time,

@@ -8,7 +8,7 @@ enum Heard {
     Kicked,
     Killed,
     Everywhere,
-    Flushed(bool),
+    Flushed,
     Forgotten,
     Tick,
 }
@@ -28,7 +28,7 @@ fn hear(moves: &mut Moves, heard: Heard, context: &Context) -> Vec<Effect> {
         Heard::Kicked => moves.kicked(USER, context, out),
         Heard::Killed => moves.killed(HASH, context, out),
         Heard::Everywhere => moves.killed_everywhere(HASH, context, out),
-        Heard::Flushed(succeeded) => moves.flushed(USER, succeeded, context, out),
+        Heard::Flushed => moves.flushed(USER, context),
         Heard::Forgotten => moves.forget(USER, out),
         Heard::Tick => moves.tick(context.now, out),
     })
@@ -117,10 +117,9 @@ fn rows_of_ends() -> Vec<Row> {
         row("delay, killed, another's: frees its sender", State::Delay, false, Heard::Killed, script, everywhere(), Some(State::Delay)),
         row("flush, everywhere: ignored", State::Flushing, true, Heard::Everywhere, script, vec![], Some(State::Flushing)),
         row("delay, everywhere: ignored", State::Delay, false, Heard::Everywhere, script, vec![], Some(State::Delay)),
-        row("flush, script succeeded: end", State::Flushing, true, Heard::Flushed(true), script, end(), None),
-        row("flush, script failed: delay", State::Flushing, true, Heard::Flushed(false), script, vec![], Some(State::Delay)),
-        row("delay, script again: ignored", State::Delay, true, Heard::Flushed(true), script, vec![], Some(State::Delay)),
-        row("all, script: ignored", State::WaitAll, true, Heard::Flushed(true), script, vec![], Some(State::WaitAll)),
+        row("flush, script ended: delay", State::Flushing, true, Heard::Flushed, script, vec![], Some(State::Delay)),
+        row("delay, script again: ignored", State::Delay, true, Heard::Flushed, script, vec![], Some(State::Delay)),
+        row("all, script: ignored", State::WaitAll, true, Heard::Flushed, script, vec![], Some(State::WaitAll)),
         row("delay over: end", State::Delay, false, Heard::Tick, delay_over, end(), None),
         row("30 s, killing", State::Killing, true, Heard::Tick, limit, vec![Effect::AbortKick(USER), timed_out(USER, State::Killing)], None),
         row("30 s, notified", State::Notified, false, Heard::Tick, limit, vec![Effect::AbortKick(USER), timed_out(USER, State::Notified)], None),
@@ -155,8 +154,8 @@ fn no_move_takes_no_notice_of_anything() {
         Heard::Kicked,
         Heard::Killed,
         Heard::Everywhere,
-        Heard::Flushed(true),
-        Heard::Flushed(false),
+        Heard::Flushed,
+        Heard::Flushed,
         Heard::Forgotten,
         Heard::Tick,
     ];
@@ -262,7 +261,7 @@ fn the_limit_is_that_of_the_settings_when_the_move_began() {
 fn the_delay_has_its_own_time_after_the_limit_too() {
     let mut moves = come_to(State::Flushing, true);
     let late = MOVE_LIMIT - 1;
-    hear(&mut moves, Heard::Flushed(false), &at(late));
+    hear(&mut moves, Heard::Flushed, &at(late));
     let end = late + KICK_DELAY;
     assert_eq!(moves.next_deadline(), Some(at(end).now));
     assert_eq!(hear(&mut moves, Heard::Tick, &at(end - 1)), []);
@@ -403,7 +402,7 @@ fn t31_a_user_forgotten_during_its_script_no_longer_counts() {
         [Effect::AbortFlush(USER), over(USER)]
     );
     assert_eq!((moves.moving(), moves.next_deadline()), (0, None));
-    assert_eq!(hear(&mut moves, Heard::Flushed(false), &at(SECOND)), []);
+    assert_eq!(hear(&mut moves, Heard::Flushed, &at(SECOND)), []);
     assert_eq!(moves.moving(), 0);
 }
 

@@ -7,6 +7,7 @@ use super::pace::{MAX_PACED_MOVES, TierPace};
 use super::quiet::QuietQuestions;
 use super::task_waits::{TaskWaits, longest_wait};
 use crate::ring::driver::Table;
+use crate::ring::evidence::{self, Evidence};
 use crate::ring::moves::UserMoves;
 use crate::ring::moves::leaving::{MoveStart, next_backend};
 use crate::ring::tier::TierState;
@@ -51,6 +52,7 @@ pub(crate) struct Mover<'a, T> {
     pub task_waits: &'a mut TaskWaits,
     pub quiet: &'a mut QuietQuestions,
     pub pace: &'a mut TierPace,
+    pub evidence: &'a Evidence,
     pub table: &'a mut T,
 }
 
@@ -66,14 +68,14 @@ impl<T: Table> Mover<'_, T> {
 
     /// Whether one more user may move.
     pub fn has_room(&self, limit: MoveLimit) -> bool {
-        let (running, exempt) = (self.moves.running(), self.moves.exempt());
+        let exempt = self.moves.exempt();
         let counted = match limit {
-            MoveLimit::Paced => running.moving(),
+            MoveLimit::Paced => self.moves.count(),
             // Only its issuer knows that a move is exempt.
             _ if self.pace.has_exempt_moves(self.tier.now().mono) => {
-                running.ours().saturating_sub(exempt)
+                self.moves.count_ours().saturating_sub(exempt)
             }
-            MoveLimit::Parallel(_) => running.moving() - exempt,
+            MoveLimit::Parallel(_) => self.moves.count() - exempt,
         };
         counted < limit.most()
     }
@@ -88,9 +90,28 @@ impl<T: Table> Mover<'_, T> {
         self.pace.is_paused(self.tier.now().mono)
     }
 
-    /// Begins the move of a command.
-    pub fn start(&mut self, key: UserKey, to: BackendId, limit: MoveLimit) {
-        self.moves.start(key, to, self.tier, self.table);
+    /// Whether a record of given-up connections keeps a user at a backend.
+    pub fn is_kept(&mut self, key: UserKey, backend: BackendId) -> bool {
+        let departures = self.moves.departures_mut();
+        !self.evidence.given_up().is_empty()
+            && evidence::is_required(backend, self.tier)
+            && departures.is_kept(key, backend, self.evidence, self.tier, self.table.proxy())
+    }
+
+    /// Whether a command that tries again and again is to leave a user alone for now.
+    pub fn is_held(&mut self, key: UserKey, backend: BackendId) -> bool {
+        let now = self.tier.now().mono;
+        self.moves.departures_mut().is_resting(key, backend, now) || self.is_kept(key, backend)
+    }
+
+    /// Begins the move of a command. Where evidence is required, the hash ring chooses again when that is there.
+    pub fn start(&mut self, key: UserKey, from: BackendId, to: BackendId, limit: MoveLimit) {
+        if evidence::is_required(from, self.tier) {
+            let departures = self.moves.departures_mut();
+            departures.begin(key, from, None, self.tier);
+        } else {
+            self.moves.start(key, to, self.tier, self.table);
+        }
         if limit == MoveLimit::Paced {
             self.moves.exempt_from_limit(key);
             self.pace.move_begun(self.tier);
@@ -110,8 +131,10 @@ impl<T: Table> Mover<'_, T> {
     /// Moves a user to where the hash ring says, if that is another backend.
     pub fn leave(&mut self, from: BackendId, key: UserKey, limit: MoveLimit) -> MoveStart {
         match next_backend(from, key, self.tier, self.table) {
+            Ok(_) if self.moves.contains(key) => MoveStart::Passed,
+            Ok(_) if self.is_kept(key, from) => MoveStart::Held,
             Ok(to) => {
-                self.start(key, to, limit);
+                self.start(key, from, to, limit);
                 MoveStart::Moves
             }
             Err(why_not) => why_not,

@@ -139,6 +139,12 @@ impl TaskWaits {
         self.list(Plan::Move(single)).add(key, until);
     }
 
+    /// Keeps a single move while its backend closes the user's connections, so that an upgrade or a later command finds it.
+    pub fn await_departure(&mut self, single: SingleMove, until: Mono) {
+        self.deadlines.insert(single, until);
+        self.list(Plan::Move(single));
+    }
+
     /// Adds a user of a graceful flush, who is asked for once.
     pub fn ask_once(&mut self, plan: Plan, key: UserKey) {
         self.list(plan).add(key, None);
@@ -311,13 +317,8 @@ fn leave_out_busy<T: Table>(question: &mut MayMove, tier: &TierState, table: &mu
         let Some(local) = table.proxy().stop_new_tasks(UserHash(hash.get())) else {
             return is_sure;
         };
-        question.task.get_or_insert_with(|| Task {
-            proxy: tier.mesh.me(),
-            hash,
-            seconds: local.seconds,
-            activity: Task::text(local.activity.as_bytes()),
-            user: Task::text(&local.user),
-        });
+        let task = || local.to_task(hash, tier.mesh.me());
+        question.task.get_or_insert_with(task);
         false
     });
 }

@@ -2,6 +2,7 @@
 
 use crate::ring::Ring;
 use crate::ring::driver::Table;
+use crate::ring::evidence::Serving;
 use crate::ring::mesh::MeshEvent;
 use homing_wire::ring::RollCall;
 
@@ -71,6 +72,9 @@ impl Ring {
             && renewal.is_majority
         {
             rules.roll_call_is_home(&outcome);
+        }
+        if tier.leases().is_backed() && self.evidence.serving.is_announced() {
+            Serving::roll_call_is_home(&outcome, &mut self.records, tier);
         }
         if tier.leases().is_backed() && tier.rounds().awaits_majority() && tier.may_be_synced() {
             self.become_synced(table);

@@ -78,7 +78,10 @@ impl Ring {
             return self.answer_if_failed(ticket, begun.map_err(RequestError::Command));
         }
         let begun = match request {
-            &Request::Command(TierCommand::Move(user, to)) if self.move_waits(user, to, table) => {
+            &Request::Command(TierCommand::Move(user, to))
+                if self.move_waits(user, to, table)
+                    || self.departure_for(user, to, table).is_some() =>
+            {
                 self.plan_move(SingleMove { ticket, user, to })
             }
             Request::Command(tier_command) | Request::KickNoWait(tier_command) => {
@@ -103,6 +106,16 @@ impl Ring {
             }
             Request::Resolved(resolved) => {
                 self.locators.resolved(resolved, self.tier.now().mono);
+                return self.answer(ticket, Ok(()));
+            }
+            Request::Signs(signs) => {
+                self.evidence
+                    .set_signs(signs, &mut self.records, &mut self.tier, table);
+                return self.answer(ticket, Ok(()));
+            }
+            &Request::Overrule(backend) => {
+                self.evidence
+                    .overrule(backend, &mut self.records, &mut self.tier);
                 return self.answer(ticket, Ok(()));
             }
             Request::Withdraw(backend) => {

@@ -178,6 +178,7 @@ impl Ring {
             task_waits: &mut self.task_waits,
             quiet: &mut self.quiet,
             pace: &mut self.pace,
+            evidence: &self.evidence,
             table,
         };
         let is_synced = mover.tier.is_synced();

@@ -217,6 +217,7 @@ impl Ring {
             }
             Command::Pace(question) => self.pace_received(question),
             Command::AskFirst => self.task_waits.ask_first_received(id, &mut tier.mesh),
+            Command::MayLeave(question) => self.may_leave_received(id, question, table),
             Command::MayMove(question) => self.task_waits.received(&question, tier, table),
 
             Command::Ordered {

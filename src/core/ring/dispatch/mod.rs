@@ -11,10 +11,12 @@
 //! | `commands` | operators' commands |
 //! | `graceful` | those that wait for quiet sessions |
 //! | `planned` | moves of one user that wait |
+//! | `departures` | moves that wait until the old backend has closed the connections |
 //! | `pace` | what this proxy says of the pace of planned moves |
 
 mod changes;
 mod commands;
+mod departures;
 mod graceful;
 mod handshake;
 mod lines;

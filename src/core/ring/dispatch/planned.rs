@@ -2,10 +2,12 @@
 //! ring has closed again.
 
 use crate::backends::Backend;
-use crate::ring::Ring;
 use crate::ring::commands::longest_wait;
 use crate::ring::driver::{CommandError, RequestError, Staying, Table, TierCommand};
+use crate::ring::moves::UserMoves;
+use crate::ring::moves::departures::LONGEST_LOOK;
 use crate::ring::tier::questions::{Plan, SingleMove};
+use crate::ring::{Ring, evidence};
 use crate::{UserHash, UserKey};
 use homing_wire::identity::BackendId;
 
@@ -51,6 +53,21 @@ impl Ring {
             let from = tier.backends().by_slot(entry.backend());
             !entry.is_killing() && from.is_some_and(|from| from.id != to && !from.down)
         })
+    }
+
+    /// The user and her backend, if that must close her connections before she moves. `None` also if the move is rejected,
+    /// or changes nothing.
+    pub(super) fn departure_for<T: Table>(
+        &mut self,
+        user: UserHash,
+        to: BackendId,
+        table: &mut T,
+    ) -> Option<(UserKey, BackendId)> {
+        let tier = &mut self.tier;
+        let (key, _) = UserMoves::check_target(user, to, tier, table).ok()?;
+        let entry = tier.peek(key, table).filter(|entry| !entry.is_killing())?;
+        let from = tier.address_of(entry.backend())?;
+        (from != to && evidence::is_required(from, tier)).then_some((key, from))
     }
 
     /// Has a move wait. It is answered when it begins, or fails.
@@ -107,10 +124,19 @@ impl Ring {
             if !self.task_waits.contains(plan) {
                 continue;
             }
+            let is_departing = self.moves.departures().has_single(single);
             let is_free = may_begin && self.task_waits.take_free(plan, 1, now).is_some();
-            let result = if is_free || !self.move_waits(single.user, single.to, table) {
+            let is_due = is_free || !self.move_waits(single.user, single.to, table);
+            let result = if is_due && !is_departing {
                 self.task_waits.remove(plan, &mut self.tier);
                 self.graceful.forget(single.ticket);
+                if let Some((key, from)) = self.departure_for(single.user, single.to, table) {
+                    let until = now + LONGEST_LOOK + longest_wait(self.tier.limits());
+                    self.task_waits.await_departure(single, until);
+                    let departures = self.moves.departures_mut();
+                    departures.begin(key, from, Some(single), &self.tier);
+                    continue;
+                }
                 self.carry_out(
                     &TierCommand::Move(single.user, single.to),
                     single.ticket.asker(),

@@ -30,6 +30,9 @@ impl Ring {
             }
         }
         self.adapt_to_neighbours(table);
+        // This input may have brought the first lease.
+        self.evidence
+            .advance(&mut self.records, &mut self.tier, table);
         self.enforce_records(table);
         self.review_rules(table);
         self.confirm(table);
@@ -43,10 +46,13 @@ impl Ring {
         self.run_queued(table);
         self.interrupt_or_resume_commands(table);
         self.moves.forget_lost(&mut self.tier, table);
+        self.evidence
+            .advance(&mut self.records, &mut self.tier, table);
         self.advance_pace();
         self.empty_backends(table);
         self.advance_graceful(table);
         self.advance_planned(table);
+        self.advance_departures(table);
         self.moves.renew(&mut self.tier, table);
         self.backend_lines.restore_saved(&mut self.tier);
     }
@@ -64,6 +70,7 @@ impl Ring {
             task_waits: &mut self.task_waits,
             quiet: &mut self.quiet,
             pace: &mut self.pace,
+            evidence: &self.evidence,
             table,
         };
         self.flushes.advance(
@@ -193,6 +200,7 @@ impl Ring {
             graceful,
             task_waits,
             backend_lines: _,
+            evidence: _,
             promotions: _,
             locators: _,
             feed: _,
@@ -235,7 +243,9 @@ impl Ring {
     pub fn is_awaited(&self) -> bool {
         let tier = &self.tier;
         let is_joining = !tier.is_handshaked() || self.feed.is_active();
-        let is_moving = self.moves.running().moving() > 0 || !tier.questions.may_move.is_empty();
+        let is_moving = self.moves.count() > 0
+            || !tier.questions.may_leave.is_empty()
+            || !tier.questions.may_move.is_empty();
         let asks_for_homes = tier
             .questions
             .homes

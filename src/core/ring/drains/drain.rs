@@ -10,13 +10,14 @@ use homing_wire::ring::{Drain as DrainLine, MemberId};
 /// What a line has in place of a state if the drain is over.
 pub(super) const OVER: u32 = 0;
 /// States by their numbers, from 1 on.
-const STATES: [DrainState; 6] = [
+const STATES: [DrainState; 7] = [
     DrainState::Draining,
     DrainState::Full,
     DrainState::Unsynced,
     DrainState::Nowhere,
     DrainState::Ending,
     DrainState::Done,
+    DrainState::Held,
 ];
 
 /// How a drain is.
@@ -34,6 +35,8 @@ pub enum DrainState {
     Ending,
     /// No user is left.
     Done,
+    /// Some users stay, since their processes at the backend may still run. The drain tries again.
+    Held,
     /// Nobody leaves: the proxy that does it has said nothing for a while.
     Waiting,
 }
@@ -86,6 +89,8 @@ pub(super) struct Drain {
     pub backlog: Backlog,
     /// Some users were found since the first shard.
     pub is_occupied: bool,
+    /// Some of them must stay for now.
+    pub has_held_users: bool,
     /// The drain is done. This proxy only checks whether a user has come back, or is known to no other proxy.
     pub only_checks: bool,
 }
@@ -106,6 +111,7 @@ impl Drain {
             found: Vec::new(),
             backlog: Backlog::default(),
             is_occupied: false,
+            has_held_users: false,
             only_checks: false,
         }
     }

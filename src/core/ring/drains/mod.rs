@@ -97,6 +97,13 @@ impl Drains {
         }
     }
 
+    /// A user who was on her way stays after all.
+    pub fn count_stayed(&mut self, backend: BackendId) {
+        for drain in self.of_backend(backend).filter(|drain| drain.is_active()) {
+            drain.shown.moved = drain.shown.moved.saturating_sub(1);
+        }
+    }
+
     /// Gives an active drain a turn at once.
     pub fn wake(&mut self, backend: BackendId, mesh: &mut Mesh) {
         for drain in self.of_backend(backend) {

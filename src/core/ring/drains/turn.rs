@@ -95,6 +95,7 @@ impl Drain {
                         }
                     }
                     MoveStart::Passed => {}
+                    MoveStart::Held => self.has_held_users = true,
                     MoveStart::Full => return self.wait(DrainState::Draining, now + ROOM_PAUSE),
                     MoveStart::Nowhere => return self.wait(DrainState::Nowhere, now + PAUSE),
                 }
@@ -147,7 +148,11 @@ impl Drain {
         mover: &mut Mover<'_, T>,
     ) -> MoveStart {
         let backend = self.shown.backend;
-        if let Some(grace) = grace {
+        if mover.moves.departures().contains(key) {
+            MoveStart::Passed
+        } else if mover.is_held(key, backend) {
+            MoveStart::Held
+        } else if let Some(grace) = grace {
             mover.propose(key, QuietPurpose::Drain(backend), &grace)
         } else if mover.waits_for_tasks(backend) {
             mover.ask_to_leave(backend, key, Some(mover.end_of_wait()), limit)
@@ -179,7 +184,10 @@ impl Drain {
         let has_sessions = mover.moves.running().iter().any(is_leaving);
         self.shard = 0;
         self.backlog.passed(self.shown.moved);
-        self.shown.state = if std::mem::take(&mut self.is_occupied) {
+        let is_occupied = std::mem::take(&mut self.is_occupied);
+        self.shown.state = if std::mem::take(&mut self.has_held_users) {
+            DrainState::Held
+        } else if is_occupied {
             // Somebody may have come since, such as by a move.
             DrainState::Draining
         } else if has_sessions {

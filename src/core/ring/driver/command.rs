@@ -8,6 +8,7 @@ use thiserror::Error;
 
 use crate::UserHash;
 use crate::backends::BackendError;
+use crate::evidence::{HeldUsers, proxy_in_words};
 use crate::pairs::PairRole;
 use crate::placement_rules::StandbyDispute;
 use homing_wire::admin::MAX_WEIGHT;
@@ -249,6 +250,9 @@ pub enum CommandError {
         "{0}. Wait until it has ended, or end its process on the backend, and then repeat the command"
     )]
     Stays(Box<Staying>),
+    /// Old processes may still have a mailbox open. Other users of a flush have moved.
+    #[error("{0}")]
+    Held(Box<HeldUsers>),
     /// No question has come round the ring in time.
     #[error(
         "a user was not moved, because not all proxies have said whether a delivery or command is under way. Check \
@@ -347,15 +351,11 @@ impl fmt::Display for Staying {
             1 => write!(f, "user {user} was not moved")?,
             count => write!(f, "{count} users were not moved, among them {user}")?,
         }
+        let proxy = proxy_in_words(task.proxy);
         write!(
             f,
-            ": `{}` has run for {} s at ",
+            ": `{}` has run for {} s at {proxy}",
             task.activity, task.seconds
-        )?;
-        match task.proxy.wire_form().port() {
-            // A proxy without a ring has no address.
-            0 => f.write_str("this proxy"),
-            _ => write!(f, "proxy {}", task.proxy),
-        }
+        )
     }
 }

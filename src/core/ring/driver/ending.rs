@@ -52,8 +52,8 @@ pub struct Flush {
 /// How a flush script ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FlushResult {
-    /// The user's backend processes are gone: no delay is needed.
+    /// The script has reported success.
     Succeeded,
-    /// The user's backend processes may be there still, or the script could not be run.
+    /// The script has reported a failure, or could not be run.
     Failed,
 }

@@ -289,9 +289,13 @@ impl Event {
             Event::Notice(Notice::Excluded | Notice::Removed(_) | Notice::MutualRemoval(_)) => {
                 Level::Error
             }
-            Event::Notice(Notice::Half(_) | Notice::Forced(_) | Notice::StaysRemoved(_)) => {
-                Level::Warning
-            }
+            Event::Notice(
+                Notice::Half(_)
+                | Notice::Forced(_)
+                | Notice::StaysRemoved(_)
+                | Notice::ProxyLost(_)
+                | Notice::SessionsRemain,
+            ) => Level::Warning,
             Event::Notice(
                 Notice::DirectorHasNoLease(_)
                 | Notice::PartnerIsBack(_)
@@ -360,6 +364,7 @@ impl Event {
                 | Notice::MutualRemoval(_),
             ) => "excluded",
             Event::Notice(Notice::Forced(_) | Notice::StaysRemoved(_)) => "directors",
+            Event::Notice(Notice::ProxyLost(_) | Notice::SessionsRemain) => "stays",
             Event::Notice(_) => "fencing",
             Event::Homes(_) => "homes",
             Event::Audit(..) => "order",

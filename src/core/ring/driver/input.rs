@@ -82,6 +82,10 @@ pub enum Input<'a> {
     LoginNews,
     /// The proxy has left [`crate::ring::LocalProxy::take_quiet_inquiries`].
     QuietInquiries,
+    /// The proxy has left [`crate::ring::BackendConnections::take_given_up`].
+    GivenUp,
+    /// Dovecot's login processes relay sessions that will outlive this process. It comes before [`Input::Leave`].
+    SessionsRemain,
     /// The records of this [`crate::records::Records::version`] are on disk.
     RecordsSaved(u64),
     /// The home records of this [`crate::home_records::HomeRecords::version`] are on disk.

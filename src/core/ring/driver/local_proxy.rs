@@ -1,7 +1,8 @@
 //! The seam between the ring and the proxy in its process.
 
-use homing_wire::ring::{HomeQuestion, LoginNews, MemberId, QuietTest};
+use homing_wire::ring::{Hash, HomeQuestion, LoginNews, MemberId, QuietTest, Task};
 
+use super::BackendConnections;
 use crate::UserHash;
 use crate::homes::{HomeVerdict, LocalHomes};
 use crate::registry::EndSessions;
@@ -17,10 +18,23 @@ pub struct LocalTask {
     pub seconds: u32,
 }
 
+impl LocalTask {
+    /// The task as a line names it.
+    pub(crate) fn to_task(&self, hash: Hash, proxy: MemberId) -> Task {
+        Task {
+            proxy,
+            hash,
+            seconds: self.seconds,
+            activity: Task::text(self.activity.as_bytes()),
+            user: Task::text(&self.user),
+        }
+    }
+}
+
 /// The sessions and logins of this process, as the ring sees them. No method waits for a mail thread.
 ///
 /// No method has a default, so the simulator must answer every question that production answers.
-pub trait LocalProxy {
+pub trait LocalProxy: BackendConnections {
     /// Begins to end sessions. Returns how many of them are spared.
     fn end_sessions(&mut self, request: EndSessions<'_>) -> usize;
 

@@ -7,10 +7,12 @@
 //! | `table`, `local_proxy` | what the ring needs of the user table and of the proxy |
 //! | `limits` | what it needs of the settings |
 //! | `request`, `command` | operators' commands, and their results |
+//! | `backend_connections` | the connections that this process has to backends |
 //! | `query` | operators' questions to all proxies |
 //! | `ending` | kicks and flush scripts |
 //! | `event`, `notice`, `record_events`, `locator_events` | what happened, for the log |
 
+mod backend_connections;
 mod basics;
 mod command;
 mod ending;
@@ -26,6 +28,7 @@ mod record_events;
 mod request;
 mod table;
 
+pub use backend_connections::{BackendConnections, Clientele, GivenUpConnection, OpenConnections};
 pub use basics::{ConnId, Now, Permission};
 pub use command::{CommandError, DrainPace, Staying, TierCommand, check_drain, check_role};
 pub(crate) use ending::NOWHERE;

@@ -35,6 +35,10 @@ pub enum Notice {
     Forced(MemberId),
     /// The settings list this proxy, and a record keeps it out.
     StaysRemoved(MemberId),
+    /// A proxy has crashed or has lost its lease, and may have left processes at any backend.
+    ProxyLost(MemberId),
+    /// This process stops, and Dovecot's login processes go on relaying.
+    SessionsRemain,
     /// An operator has removed this proxy at that one.
     Removed(MemberId),
     /// This proxy and that one have removed each other.
@@ -137,6 +141,17 @@ impl fmt::Display for Notice {
             Notice::Forced(proxy) => write!(
                 f,
                 "an operator removes proxy {proxy} by force, and so says that it reaches no backend"
+            ),
+            Notice::ProxyLost(proxy) => write!(
+                f,
+                "{} was lost without a clean stop, so backends may still have its processes. For 31 minutes a user \
+                 moves only after a kick by doveadm, from a backend that refuses connections or is fenced, or after \
+                 `homing backend health overrule BACKEND`",
+                crate::evidence::proxy_in_words(*proxy)
+            ),
+            Notice::SessionsRemain => f.write_str(
+                "Dovecot's login processes still relay sessions, so planned moves wait until this proxy is back or \
+                 removed",
             ),
             Notice::StaysRemoved(proxy) => write!(
                 f,

@@ -10,6 +10,7 @@ use thiserror::Error;
 use super::command::{CommandError, TierCommand};
 use super::event::Asker;
 use crate::UserHash;
+use crate::evidence::Sign;
 use crate::home_records::{HomeChange, HomeRecordError};
 use crate::homes::Unsupported;
 use crate::placement_rules::StandbyDispute;
@@ -84,6 +85,11 @@ pub enum Request {
     Resolved(Resolved),
     /// Drops health's commands for this backend that still wait for a synced ring. It is answered at once.
     Withdraw(BackendId),
+    /// What health now says of the processes at each backend. It is answered at once.
+    Signs(Vec<(BackendId, Sign)>),
+    /// An operator says that no process at this backend has outlived its connection, or that the backend is switched
+    /// off. It is answered as [`Request::Record`] is.
+    Overrule(BackendId),
 }
 
 /// An operator's failover.
@@ -245,6 +251,8 @@ impl Request {
             | Request::Confirmations
             | Request::MoveRates
             | Request::Withdraw(_)
+            | Request::Signs(_)
+            | Request::Overrule(_)
             | Request::Homes(_)
             | Request::Record(_)
             | Request::Resolved(_) => false,
@@ -263,10 +271,12 @@ impl Request {
             | Request::ResetRange { .. }
             | Request::Failback(_)
             | Request::Failover(_)
+            | Request::Overrule(_)
             | Request::Homes(_) => true,
             Request::Confirmations
             | Request::MoveRates
             | Request::Withdraw(_)
+            | Request::Signs(_)
             | Request::Record(_)
             | Request::Resolved(_) => false,
             Request::Graceful(graceful) => graceful.request.needs_majority(),
@@ -283,6 +293,8 @@ impl Request {
             | Request::Confirmations
             | Request::MoveRates
             | Request::Withdraw(_)
+            | Request::Signs(_)
+            | Request::Overrule(_)
             | Request::Failback(_)
             | Request::Failover(_)
             | Request::Resolved(_)
@@ -306,6 +318,8 @@ impl Request {
             | Request::Confirmations
             | Request::MoveRates
             | Request::Withdraw(_)
+            | Request::Signs(_)
+            | Request::Overrule(_)
             | Request::Failback(_)
             | Request::Failover(_)
             | Request::Resolved(_)

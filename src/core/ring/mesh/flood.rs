@@ -76,6 +76,7 @@ pub(super) fn price_of_line(command: &Command<'_>) -> u64 {
         | Command::Quiet { .. }
         | Command::Query(_)
         | Command::MayMove(_)
+        | Command::MayLeave(_)
         | Command::Pace(_)
         | Command::Record(_)
         | Command::Homes(_)

@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use super::{UserMoves, let_user_in};
+use super::UserMoves;
 use crate::ring::driver::Table;
 use crate::ring::leases::{
     Barrier, BarrierStart, LEASE, Renewal, RollOutcome, Rule, can_call_roll,
@@ -36,6 +36,8 @@ impl UserMoves {
         self.first_hold_deadline
             .into_iter()
             .chain(self.running.next_deadline())
+            .chain(self.departures.next_deadline())
+            .chain(self.gates.next_deadline())
             .min()
     }
 
@@ -134,12 +136,9 @@ impl UserMoves {
         tier: &mut TierState,
         table: &mut T,
     ) {
-        for (key, _) in self.held.extract_if(.., |_, hold| is_over(hold)) {
-            if self.running.state(key).is_none() {
-                let_user_in(key, tier, table);
-            } else {
-                self.are_all_held = false;
-            }
+        for (key, _) in Vec::from_iter(self.held.extract_if(.., |_, hold| is_over(hold))) {
+            self.are_all_held &= self.running.state(key).is_none();
+            self.let_in_unless_held(key, tier, table);
         }
         self.find_first_hold_deadline();
     }

@@ -17,6 +17,8 @@ pub(crate) enum MoveStart {
     Nowhere,
     /// All proxies are asked whether its sessions are quiet, or its tasks have ended.
     Asked,
+    /// The user's processes may still run, so she stays for now.
+    Held,
     /// Too many others are asked for.
     Full,
 }

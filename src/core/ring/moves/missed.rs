@@ -367,7 +367,7 @@ impl UserMoves {
         if has_fencing && past == StaleSide::Both && tier.mesh.informant().is_some() {
             return true;
         }
-        if past != StaleSide::Neither || self.running.has_settled(key, tier.now().mono) {
+        if past != StaleSide::Neither {
             return false;
         }
         let in_service = |slot| {

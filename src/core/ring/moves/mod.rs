@@ -3,15 +3,14 @@
 //!
 //! | module | what it is about |
 //! |---|---|
+//! | `departures`, `gates` | moves that wait until the old backend has closed the connections; the logins meanwhile |
 //! | `held` | moves that end only after a roll call |
 //! | `missed`, `log` | moves that a proxy has missed; the last move of each user |
 //! | `leaving` | users who must leave a backend |
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::driver::{
-    CommandError, ConnId, Event, Flush, FlushResult, Kick, LocalProxy, Output, Table,
-};
+use super::driver::{CommandError, ConnId, Event, Flush, Kick, LocalProxy, Output, Table};
 use super::leases::{Barrier, EndingSessions};
 use super::mesh::Mesh;
 use super::tier::TierState;
@@ -25,11 +24,15 @@ use homing_wire::identity::BackendId;
 use homing_wire::ring::{Broadcast, Command, Hash, MemberId, Origin};
 use homing_wire::time::nanos;
 
+pub(crate) mod departures;
+mod gates;
 mod held;
 pub(crate) mod leaving;
 mod log;
 mod missed;
 
+use departures::Departures;
+use gates::LoginGates;
 use log::MoveLog;
 
 /// What USER-MOVE says.
@@ -47,6 +50,8 @@ pub(crate) struct MoveLine {
 #[derive(Debug, Default)]
 pub(crate) struct UserMoves {
     running: Moves,
+    departures: Departures,
+    gates: LoginGates,
     log: MoveLog,
     /// Moves that wait for a roll call.
     held: BTreeMap<UserKey, Barrier>,
@@ -54,7 +59,7 @@ pub(crate) struct UserMoves {
     first_hold_deadline: Option<Mono>,
     /// Each running move is known to be in `held`.
     are_all_held: bool,
-    /// Running moves of this proxy that do not count against `director_max_parallel_moves`.
+    /// Departures and running moves of this proxy that do not count against `director_max_parallel_moves`.
     exempt: BTreeSet<UserKey>,
     /// Moves that began while a proxy was joining us, and whether their USER-KILLED waits for it.
     joiner_moves: BTreeMap<Hash, bool>,
@@ -66,14 +71,102 @@ impl UserMoves {
         &self.running
     }
 
-    /// How many of the running moves are exempt from the limit.
+    /// The moves of this proxy that are not announced yet.
+    pub fn departures(&self) -> &Departures {
+        &self.departures
+    }
+
+    pub fn departures_mut(&mut self) -> &mut Departures {
+        &mut self.departures
+    }
+
+    /// How many moves are running, or are departures.
+    pub fn count(&self) -> usize {
+        self.running.moving() + self.departures.count()
+    }
+
+    /// How many of [`UserMoves::count`] this proxy has begun.
+    pub fn count_ours(&self) -> usize {
+        self.running.ours() + self.departures.count()
+    }
+
+    /// Whether a user is among [`UserMoves::count`].
+    pub fn contains(&self, key: UserKey) -> bool {
+        self.running.state(key).is_some() || self.departures.contains(key)
+    }
+
+    /// A user's departure or move has ended.
+    pub fn end_exemption(&mut self, key: UserKey) {
+        if !self.contains(key) {
+            self.exempt.remove(&key);
+        }
+    }
+
+    /// Ends all departures, since this process may announce no move any more.
+    pub fn cancel_departures(&mut self) {
+        for key in self.departures.cancel_all() {
+            self.end_exemption(key);
+        }
+    }
+
+    /// Holds up a user's logins for `asker`, and ends her sessions at a backend.
+    pub fn close_gate<T: Table>(
+        &mut self,
+        key: UserKey,
+        backend: BackendId,
+        asker: MemberId,
+        tier: &mut TierState,
+        table: &mut T,
+    ) {
+        if leaving::still_on(backend, key, tier, table).is_some() {
+            tier.change_user(key, table, |shard, now, snapshot| {
+                shard.start_kill(key, now, snapshot)
+            });
+            self.gates.close(key, asker, tier.now().mono);
+        }
+        let known = tier.backends().find(backend);
+        table.proxy().end_sessions(EndSessions::Leaving {
+            user: key.hash,
+            backend,
+            spares_tasks: known.is_some_and(|known| !known.down),
+        });
+    }
+
+    /// `asker` does not move the user now.
+    pub fn release_gate<T: Table>(
+        &mut self,
+        key: UserKey,
+        asker: MemberId,
+        tier: &mut TierState,
+        table: &mut T,
+    ) {
+        if self.gates.release(key, asker) {
+            self.let_in_unless_held(key, tier, table);
+        }
+    }
+
+    /// Lets the users in whose asker has fallen silent.
+    pub fn open_expired_gates<T: Table>(&mut self, tier: &mut TierState, table: &mut T) {
+        for key in self.gates.expire(tier.now().mono) {
+            self.let_in_unless_held(key, tier, table);
+        }
+    }
+
+    fn let_in_unless_held<T: Table>(&self, key: UserKey, tier: &mut TierState, table: &mut T) {
+        let is_moving = self.running.state(key).is_some() || self.held.contains_key(&key);
+        if !is_moving && !self.gates.is_closed(key) {
+            let_user_in(key, tier, table);
+        }
+    }
+
+    /// How many of [`UserMoves::count`] are exempt from the limit.
     pub fn exempt(&self) -> usize {
         self.exempt.len()
     }
 
     /// Exempts a running move from the limit, so that it takes no room from flushes and drains.
     pub fn exempt_from_limit(&mut self, key: UserKey) {
-        if self.running.state(key).is_some() {
+        if self.contains(key) {
             self.exempt.insert(key);
         }
     }
@@ -194,6 +287,7 @@ impl UserMoves {
             shard.start_move(key, slot, now, snapshot, from, || room)
         });
         table.proxy().allow_new_tasks(key.hash);
+        self.gates.remove(key);
         let broadcast = Broadcast::UserMove {
             hash,
             backend: line.to,
@@ -282,17 +376,8 @@ impl UserMoves {
     }
 
     /// The flush script of a move has ended.
-    pub fn flushed<T: Table>(
-        &mut self,
-        key: UserKey,
-        result: FlushResult,
-        tier: &mut TierState,
-        table: &mut T,
-    ) {
-        let has_succeeded = result == FlushResult::Succeeded;
-        self.step(tier, table, |moves, context, effects| {
-            moves.flushed(key, has_succeeded, context, effects)
-        });
+    pub fn flushed(&mut self, key: UserKey, tier: &TierState) {
+        self.running.flushed(key, &context(&tier.mesh));
     }
 
     /// Handles a received USER-KILLED line. It may come from either side.
@@ -428,14 +513,12 @@ impl UserMoves {
                 }));
             }
             Effect::Ended { key, timed_out } => {
-                self.exempt.remove(&key);
+                self.end_exemption(key);
                 if let Some(state) = timed_out {
                     tier.mesh
                         .log(Event::MoveTimedOut(key.hash, state.to_string()));
                 }
-                if !self.held.contains_key(&key) {
-                    let_user_in(key, tier, table);
-                }
+                self.let_in_unless_held(key, tier, table);
             }
         }
     }

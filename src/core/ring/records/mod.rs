@@ -69,6 +69,13 @@ impl RecordKeeper {
         Ok(())
     }
 
+    /// Lifts a record on evidence. One that another proxy has set meanwhile stays in force.
+    pub fn lift(&mut self, kind: RecordKind, key: &[u8], tier: &mut TierState) {
+        if let Some(line) = tier.records().line_to_lift(kind, key) {
+            self.take(&line, None, tier);
+        }
+    }
+
     /// Takes a record that is news, and passes it on to all but its sender.
     pub fn take(&mut self, line: &RecordLine, sender: Option<MemberId>, tier: &mut TierState) {
         let records = tier.records();

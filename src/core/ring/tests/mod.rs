@@ -119,6 +119,31 @@ impl Table for Users {
     }
 }
 
+/// The simulator has the connections to backends.
+impl BackendConnections for Users {
+    fn clientele(&self) -> Clientele {
+        Clientele::Direct
+    }
+
+    fn open_connections(&self, _: UserHash, _: BackendId) -> OpenConnections {
+        OpenConnections::None
+    }
+
+    fn take_given_up(&mut self, _: bool) -> Vec<GivenUpConnection> {
+        Vec::new()
+    }
+
+    fn backend_is_off(&mut self, _: BackendId) {}
+
+    fn can_kick_at(&self, _: BackendId) -> bool {
+        false
+    }
+
+    fn kick_at(&mut self, _: UserHash, _: BackendId) -> Option<Mono> {
+        None
+    }
+}
+
 impl LocalProxy for Users {
     fn is_quiet(&mut self, user: UserHash, test: QuietTest, _ends: bool) -> bool {
         match self.active.get(&user) {

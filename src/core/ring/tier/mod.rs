@@ -66,6 +66,8 @@ pub(crate) struct TierState {
     leases: Leases,
     unconfirmed: Unconfirmed,
     rules_gate: RulesGate,
+    /// Users leave a backend only on evidence that their processes there have ended.
+    requires_evidence: bool,
     /// The proxies that have placed users. An entry has only two bytes for that, so it has the position here.
     deciders: Vec<MemberId>,
     recent_lines: RecentLines,
@@ -98,6 +100,7 @@ impl TierState {
             leases: Leases::default(),
             unconfirmed: Unconfirmed::default(),
             rules_gate: RulesGate::Open,
+            requires_evidence: false,
             drains: Drains::default(),
             switches: Switches::default(),
             locators,
@@ -111,8 +114,17 @@ impl TierState {
         }
     }
 
+    pub fn require_evidence(&mut self) {
+        self.requires_evidence = true;
+    }
+
+    pub fn requires_evidence(&self) -> bool {
+        self.requires_evidence
+    }
+
     /// Switches fencing on, before the first snapshot is used.
     pub fn enable_fencing(&mut self) {
+        self.require_evidence();
         self.leases.enable(&mut self.mesh);
         self.builder.confirm_earlier();
         self.rebuild_first_snapshot();

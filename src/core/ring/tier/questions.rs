@@ -65,6 +65,12 @@ pub(crate) struct MayMoveSubject {
     pub users: Vec<UserKey>,
 }
 
+/// What a MAY-LEAVE is about.
+#[derive(Debug)]
+pub(crate) struct MayLeaveSubject {
+    pub users: Vec<UserKey>,
+}
+
 /// What a HOMES is about.
 #[derive(Debug)]
 pub(crate) struct HomesSubject {
@@ -176,6 +182,7 @@ pub(crate) struct OpenQuestions {
     /// The open QUIET questions: at most one.
     pub quiet: RoundTrips<Vec<Proposal>>,
     pub may_move: RoundTrips<MayMoveSubject>,
+    pub may_leave: RoundTrips<MayLeaveSubject>,
     pub homes: RoundTrips<HomesSubject>,
     /// A lost one needs no timer, since the next one follows within a second.
     pub pace: RoundTrips<()>,
@@ -194,6 +201,7 @@ impl OpenQuestions {
         OpenQuestions {
             quiet: RoundTrips::new(first + 1),
             may_move: RoundTrips::new(first + 1),
+            may_leave: RoundTrips::new(first + 1),
             homes: RoundTrips::new(first + 1),
             pace: RoundTrips::new(first + 1),
             polls: RoundTrips {
@@ -210,6 +218,7 @@ impl OpenQuestions {
         let losses = [
             self.quiet.next_loss(),
             self.may_move.next_loss(),
+            self.may_leave.next_loss(),
             self.homes.next_loss(),
         ];
         losses.into_iter().flatten().min()

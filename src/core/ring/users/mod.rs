@@ -305,7 +305,6 @@ impl UserLines {
             backend: placed.slot,
             stamp: placed.stamp,
             weak: placed.is_weak,
-            late: moves.running().has_settled(key, now.mono),
             from: source.number,
             past: source.past_of(placed.stamp),
             handed: source.is_handshake,

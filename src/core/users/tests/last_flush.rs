@@ -42,7 +42,6 @@ fn handed(mut shard: Shard, past: StaleSide, snapshot: &Snapshot) -> Option<Back
         backend: FLUSHED,
         stamp: Some(SEEN),
         weak: false,
-        late: false,
         from: 3,
         past,
         handed: true,

@@ -228,7 +228,6 @@ fn a_weak_user_stays_weak_and_all_proxies_end_up_with_one_backend() {
         backend: HOST_1,
         stamp: None,
         weak: false,
-        late: false,
         from: 0,
         past: Default::default(),
         handed: false,

@@ -25,7 +25,6 @@ fn user(backend: BackendSlot, stamp: u64) -> RemoteUpdate {
         backend,
         stamp: Some(Wall(stamp)),
         weak: false,
-        late: false,
         from: 3,
         past: StaleSide::Neither,
         handed: false,

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `access` | the port, password and TLS of a backend |
 //! | `check` | the periodic login at each port |
+//! | `departing` | users whose move waits for a `who` without them |
 //! | `places` | whether a user lives at a backend |
 //! | `queue` | the work at one backend: whom to kick, and how long to wait |
 //! | `report` | the log and the metrics |
@@ -18,6 +19,7 @@
 
 mod access;
 mod check;
+mod departing;
 mod places;
 mod queue;
 mod report;
@@ -30,12 +32,15 @@ use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use homing_core::snapshot::Snapshot;
+use homing_core::{Mono, UserHash};
+use homing_os::clock;
 use homing_os::mailbox::Mailbox;
 use homing_wire::identity::BackendId;
 
 use crate::backend::probed::Probed;
 use crate::registry::{LiveSession, Registry};
 pub use access::{DoveadmAccess, DoveadmDial};
+use departing::DepartingUsers;
 pub use returns::ReturnCheck;
 use returns::ReturnGuard;
 pub use returns::tag_of;
@@ -44,6 +49,8 @@ pub use returns::tag_of;
 enum KickRequest {
     /// Kick the user of this session, and keep the session until the user's processes are gone.
     Leaving(Arc<LiveSession>),
+    /// Kick the [`DepartingUsers`] of this backend.
+    Departing(BackendId),
     /// Kick all users of this backend who live elsewhere, and keep the guard until their processes are gone.
     Return(BackendId, Option<ReturnGuard>),
 }
@@ -55,6 +62,7 @@ pub struct BackendKicks {
     access: ArcSwapOption<DoveadmAccess>,
     requests: OnceLock<Arc<Mailbox<KickRequest>>>,
     failing_ports: ArcSwap<Vec<Probed>>,
+    departing: Arc<DepartingUsers>,
 }
 
 impl BackendKicks {
@@ -84,6 +92,23 @@ impl BackendKicks {
         if let Some(requests) = tag.and_then(|tag| self.requests_for(tag)) {
             requests.send(KickRequest::Leaving(session));
         }
+    }
+
+    /// Whether the doveadm port of a backend is configured, and has not failed its last check.
+    pub fn can_kick_at(&self, backend: BackendId, snapshot: &Snapshot) -> bool {
+        let fails = |port: &Probed| port.address.id() == backend;
+        self.access.load().is_some()
+            && tag_of(backend, snapshot).is_some_and(|tag| self.requests_for(tag).is_some())
+            && !self.failing_ports.load().iter().any(fails)
+    }
+
+    /// See [`homing_core::ring::BackendConnections::kick_at`].
+    pub fn kick_departing(&self, user: UserHash, backend: BackendId) -> Option<Mono> {
+        let (is_new, absent_at) = self.departing.order(user, backend, clock::mono());
+        if let Some(requests) = self.requests.get().filter(|_| is_new) {
+            requests.send(KickRequest::Departing(backend));
+        }
+        absent_at
     }
 
     /// Applies the settings of a start or a reload. Only control calls it, since it may start the thread.

@@ -68,14 +68,22 @@ impl Places<'_> {
         has_left && self.is_current()
     }
 
+    /// The hashes that a name in the backend's `who` may stand for. An auth service's name is hashed as it is, and a typed
+    /// one by the rules for names.
+    pub fn hashes_of(&self, name: &[u8]) -> [UserHash; 2] {
+        [
+            self.hash_of(&self.mailbox_of_name(name)),
+            self.hash_of(name),
+        ]
+    }
+
     /// Where the user with this name in the backend's `who` lives.
     pub fn of_listed(&self, name: &[u8]) -> ListedPlace {
         if !self.is_current() {
             return ListedPlace::Undecided;
         }
-        // An auth service's name is hashed as it is, and a typed one by the rules for names.
         let mailbox = self.mailbox_of_name(name);
-        let hashes = [self.hash_of(&mailbox), self.hash_of(name)];
+        let hashes = self.hashes_of(name);
         let entries = hashes.map(|hash| self.entry(hash));
         let mut known = entries.iter().flatten();
         if known.clone().any(|entry| self.is_here(entry.backend())) {
@@ -122,7 +130,7 @@ impl Places<'_> {
     }
 
     /// A proxy that is joining, has stood still or has lost its lease may have missed a move back to this backend.
-    fn is_current(&self) -> bool {
+    pub fn is_current(&self) -> bool {
         self.snapshot.handshaked && self.user_table.permit.lapse().is_none()
     }
 

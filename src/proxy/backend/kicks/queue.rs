@@ -7,9 +7,10 @@ use std::time::Duration;
 use homing_core::Mono;
 use homing_core::ring::MAX_URGENT_MOVES;
 use homing_mail::doveadm::{UserList, UserMask};
-use homing_os::clock::nanos;
+use homing_os::clock::{self, nanos};
 use homing_wire::identity::BackendId;
 
+use super::departing::DepartingUsers;
 use super::places::Places;
 use super::report::KickReport;
 use super::returns::ReturnGuard;
@@ -34,6 +35,8 @@ const ROUND_PAUSE: Duration = Duration::from_millis(200);
 /// After a failed round the pause doubles from [`ROUND_PAUSE`] up to this.
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(30);
 
+const KICK_HAS_WORKED: &str = "was kicked by doveadm, and has no process left";
+
 /// A user whose move waits for the backend.
 struct LeavingUser {
     /// The user's sessions; never empty. They keep the move from being confirmed.
@@ -56,6 +59,10 @@ struct KickTimes {
 pub(super) struct KickQueue {
     /// The leaving users, by mailbox, in lower case.
     leaving: BTreeMap<Vec<u8>, LeavingUser>,
+    departing: Arc<DepartingUsers>,
+    /// The ring had orders for this backend at the end of the last round, or has given one since.
+    has_departing: bool,
+    backend: BackendId,
     sweep: Option<Sweep>,
     /// When users were kicked, by the name in the backend's list.
     kicked: BTreeMap<Vec<u8>, KickTimes>,
@@ -69,9 +76,12 @@ pub(super) struct KickQueue {
 }
 
 impl KickQueue {
-    pub fn new(backend: BackendId) -> KickQueue {
+    pub fn new(backend: BackendId, departing: Arc<DepartingUsers>) -> KickQueue {
         KickQueue {
             leaving: BTreeMap::new(),
+            departing,
+            has_departing: false,
+            backend,
             sweep: None,
             kicked: BTreeMap::new(),
             planned: VecDeque::new(),
@@ -111,6 +121,12 @@ impl KickQueue {
         self.next_round = self.next_round.min(now.after(nanos(ROUND_PAUSE)));
     }
 
+    /// The ring has ordered a kick at this backend.
+    pub fn add_departing(&mut self, now: Mono) {
+        self.has_departing = true;
+        self.next_round = self.next_round.min(now.after(nanos(ROUND_PAUSE)));
+    }
+
     /// Begins a new sweep, for a backend that returns.
     pub fn add_return(&mut self, guard: Option<ReturnGuard>, now: Mono) {
         self.sweep = Some(Sweep::for_return(guard));
@@ -120,7 +136,7 @@ impl KickQueue {
 
     /// When the next round may begin. `None`: there is nothing to do.
     pub fn next_round(&self) -> Option<Mono> {
-        let has_work = !self.leaving.is_empty() || self.sweep.is_some();
+        let has_work = !self.leaving.is_empty() || self.has_departing || self.sweep.is_some();
         has_work.then_some(self.next_round)
     }
 
@@ -143,11 +159,21 @@ impl KickQueue {
 
     /// Takes the answer to a `who` whose round began at `asked`, and plans the kicks of that round.
     pub fn listed(&mut self, list: &UserList, asked: Mono, places: &Places<'_>, now: Mono) {
-        self.kicked.retain(|name, _| list.contains(name));
+        let gone = self.kicked.extract_if(.., |name, _| !list.contains(name));
+        for (name, _) in Vec::from_iter(gone) {
+            if self.is_departing(&name, places) {
+                self.report.user_settled(&name, KICK_HAS_WORKED);
+            }
+        }
         let is_stuck = |times: &&KickTimes| now.since(times.first) >= nanos(KICK_INTERVAL);
         self.is_stalled = self.kicked.values().filter(is_stuck).count() >= MAX_STUCK_USERS;
         if let Some(sweep) = &mut self.sweep {
             sweep.listed(list, places, now);
+        }
+        if self.has_departing {
+            let listed = BTreeSet::from_iter(list.names().flat_map(|name| places.hashes_of(name)));
+            let is_listed = |user| listed.contains(&user);
+            self.departing.listed(self.backend, is_listed, asked);
         }
         if self.release_settled(list, asked, places) {
             for user in self.leaving.values_mut().filter(|user| !user.was_kicked) {
@@ -204,7 +230,7 @@ impl KickQueue {
                 return true;
             } else if user.was_kicked {
                 has_kick_worked = true;
-                "was kicked by doveadm, and has no process left"
+                KICK_HAS_WORKED
             } else {
                 "has no process left"
             };
@@ -219,7 +245,8 @@ impl KickQueue {
         let last_kick = |mask: &UserMask| self.kicked.get(mask.name()).map(|times| times.last);
         masks.retain(|mask| last_kick(mask).is_none_or(|at| now.since(at) >= nanos(KICK_INTERVAL)));
         masks.sort_by_cached_key(|mask| {
-            let is_awaited = self.leaving_mailbox(mask.name(), places).is_some();
+            let is_awaited = self.leaving_mailbox(mask.name(), places).is_some()
+                || self.is_departing(mask.name(), places);
             (!is_awaited, last_kick(mask))
         });
         self.planned = masks.into();
@@ -255,9 +282,11 @@ impl KickQueue {
     pub fn round_ended(&mut self, now: Mono) {
         self.planned.clear();
         self.retry_pause = ROUND_PAUSE;
+        self.has_departing = self.departing.has_orders(self.backend, now);
         // Only a process that has survived a kick is left, and no move waits for it.
         let is_old = |times: &KickTimes| now.since(times.first) >= nanos(KICK_INTERVAL);
-        let is_patient = self.leaving.is_empty() && self.kicked.values().all(is_old);
+        let is_patient =
+            self.leaving.is_empty() && !self.has_departing && self.kicked.values().all(is_old);
         let pause = match is_patient && !self.kicked.is_empty() {
             true => KICK_INTERVAL,
             false => ROUND_PAUSE,
@@ -269,6 +298,7 @@ impl KickQueue {
     pub fn round_failed(&mut self, error: &RoundError, places: &Places<'_>, now: Mono) {
         self.planned.clear();
         self.is_stalled = error.is_silence();
+        self.has_departing = self.departing.has_orders(self.backend, now);
         let why = format!("doveadm: {error}");
         for mailbox in std::mem::take(&mut self.leaving).into_keys() {
             self.report.user_failed(&mailbox, &why);
@@ -285,6 +315,9 @@ impl KickQueue {
 
     /// Whether a listed user must be kicked now. `None`: that is not decided yet.
     fn must_kick(&self, name: &[u8], places: &Places<'_>) -> Option<bool> {
+        if self.is_departing(name, places) {
+            return Some(true);
+        }
         if let Some(mailbox) = self.leaving_mailbox(name, places) {
             return Some(places.is_leaving(&self.leaving[&mailbox].sessions[0]));
         }
@@ -292,6 +325,13 @@ impl KickQueue {
             Some(sweep) => sweep.must_kick(name, places),
             None => Some(false),
         }
+    }
+
+    fn is_departing(&self, name: &[u8], places: &Places<'_>) -> bool {
+        let is_ordered = |user| self.departing.contains(user, self.backend, clock::mono());
+        self.has_departing
+            && places.is_current()
+            && places.hashes_of(name).into_iter().any(is_ordered)
     }
 
     /// The leaving user whom the backend lists by this name. The rules for names do not apply to a mailbox that an auth

@@ -161,6 +161,12 @@ impl KickWorker {
                         work.queue.add_leaving(session, &places, clock::mono());
                     }
                 }
+                KickRequest::Departing(backend) => {
+                    if let Some(tag) = tag_of(backend, &self.tier.user_table.snapshot()) {
+                        let work = self.add_backend(backend, tag);
+                        work.queue.add_departing(clock::mono());
+                    }
+                }
                 KickRequest::Return(backend, guard) => {
                     if let Some(tag) = tag_of(backend, &self.tier.user_table.snapshot()) {
                         let work = self.add_backend(backend, tag);
@@ -183,7 +189,7 @@ impl KickWorker {
                 backend,
                 tag: Box::default(),
                 token: self.last_token,
-                queue: KickQueue::new(backend),
+                queue: KickQueue::new(backend, Arc::clone(&self.kicks.departing)),
                 round: None,
             }
         });

@@ -4,13 +4,16 @@
 //! login process stands between them. It answers a close at once, whatever the process behind it does, and passes it on
 //! as abruptly as a reset. So on such a connection the open commands are answered first, and IDLE is ended.
 
+use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
-use homing_core::Mono;
+use homing_core::evidence::{BackendEnd, Doubt, LastWords};
 use homing_core::log_limit::left_out;
+use homing_core::{Mono, UserKey};
 use homing_mail::Secret;
 use homing_mail::log::shown;
-use homing_mail::scanner::{END_OF_IDLE, Outstanding, Scanner};
+use homing_mail::scanner::{Activity, END_OF_IDLE, Outstanding, Scanner};
 use homing_os::driver::{Driver, Event};
 use homing_os::tcp;
 use homing_tls::Stream;
@@ -18,7 +21,9 @@ use homing_wire::identity::BackendService;
 
 use super::ClosingContext;
 use crate::backend::resets::{ResetReason, reset};
+use crate::backend::unclosed::OverdueGuard;
 use crate::backend::unreachable::is_silence;
+use crate::placement::PlaceCheck;
 use crate::registry::SessionGuard;
 use crate::sockets::lingering::untaken;
 
@@ -39,14 +44,34 @@ pub(crate) struct EndedConnection {
     pub sends_close_notify: bool,
     /// The connection's user may be logged in at another backend already.
     pub is_superseded: bool,
+    /// The state of the dialogue. `None`: it is that of a task, whose final reply counts and not its close.
+    pub last_words: Option<LastWords>,
+}
+
+/// What the end of a backend's stream is. A broken pipe has followed a close.
+pub(crate) fn backend_end(error: Option<&io::Error>) -> BackendEnd {
+    match error {
+        Some(error) if is_silence(error) => BackendEnd::Silence,
+        Some(error) if error.kind() == io::ErrorKind::ConnectionReset => BackendEnd::Reset,
+        _ => BackendEnd::Closed,
+    }
+}
+
+/// The state of a dialogue in which nothing has passed for `silence`.
+pub(crate) fn last_words(scanner: &Scanner, has_tls: bool, silence: Duration) -> LastWords {
+    LastWords {
+        has_said_bye: scanner.has_said_bye(),
+        is_cut_short: has_tls && scanner.lacks_response(),
+        since_response: (scanner.activity() != Activity::Busy).then_some(silence),
+    }
 }
 
 /// What has become of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
     Open,
-    /// The backend has closed it.
-    Closed,
+    /// The backend has closed it. With a doubt that does not show that its process has ended.
+    Closed(Option<Doubt>),
     /// The connection must be reset.
     Reset(ResetReason),
 }
@@ -67,7 +92,12 @@ enum Step {
 pub(super) struct ClosingConnection {
     stream: Stream,
     backend: BackendService,
+    /// Empty once the connection is overdue.
     sessions: Vec<Arc<SessionGuard>>,
+    overdue: Vec<(UserKey, OverdueGuard)>,
+    last_words: Option<LastWords>,
+    /// When `last_words` were so.
+    last_heard: Mono,
     step: Step,
     sends_close_notify: bool,
     /// No further command may reach the backend.
@@ -76,10 +106,12 @@ pub(super) struct ClosingConnection {
     is_delivered: bool,
     /// The backend's close will not show that its process has ended.
     is_end_in_doubt: bool,
+    /// The backend has ended TLS before its last response.
+    is_dropped: bool,
 }
 
 impl ClosingConnection {
-    pub fn new(ended: EndedConnection, io: &dyn Driver) -> ClosingConnection {
+    pub fn new(ended: EndedConnection, io: &dyn Driver, now: Mono) -> ClosingConnection {
         let step = match ended.scanner.filter(|_| ended.stream.has_tls()) {
             Some(scanner) => Step::Responses {
                 scanner,
@@ -92,10 +124,14 @@ impl ClosingConnection {
             stream: ended.stream,
             backend: ended.backend,
             sessions: ended.sessions,
+            overdue: Vec::new(),
+            last_words: ended.last_words,
+            last_heard: now,
             step,
             sends_close_notify: ended.sends_close_notify,
             is_superseded: ended.is_superseded,
             is_end_in_doubt: false,
+            is_dropped: false,
         }
     }
 
@@ -109,6 +145,29 @@ impl ClosingConnection {
         !self.is_delivered || matches!(self.step, Step::Responses { .. })
     }
 
+    pub fn is_overdue(&self) -> bool {
+        !self.overdue.is_empty()
+    }
+
+    /// Whether the next move of some user waits for the close. A command that has not arrived by now must never do so,
+    /// and only a reset takes it back.
+    pub fn is_awaited(&self, context: &mut ClosingContext<'_>) -> bool {
+        let mut sessions = self.sessions.iter();
+        self.is_delivered && sessions.any(|session| context.awaited_user(session.live()).is_some())
+    }
+
+    /// Releases the sessions, and keeps their users at the backend until the close.
+    pub fn become_overdue(&mut self, context: &mut ClosingContext<'_>) {
+        self.suspect_backend(context);
+        self.kick_leaving_users(context);
+        for session in std::mem::take(&mut self.sessions) {
+            if let Some(user) = context.awaited_user(session.live()) {
+                let guard = context.unclosed.enter(session.live(), context.now);
+                self.overdue.push((user, guard));
+            }
+        }
+    }
+
     /// The user may be logged in at another backend. [`ClosingConnection::advance`] must follow.
     pub fn forbid_commands(&mut self) {
         self.is_superseded = true;
@@ -116,19 +175,39 @@ impl ClosingConnection {
 
     pub fn happened(&mut self, event: Event, context: &mut ClosingContext<'_>) -> Progress {
         match event {
-            Event::Ended(_, Some(error)) if is_silence(&error) => {
-                return Progress::Reset(ResetReason::Timeout);
+            Event::Ended(_, error) => return self.ended(backend_end(error.as_ref()), context.now),
+            Event::Received(_) => {
+                self.follow_responses(context.io);
+                self.last_heard = context.now;
+                if let Some(last) = &mut self.last_words {
+                    last.since_response = Some(Duration::ZERO);
+                }
             }
-            Event::Ended(..) => return Progress::Closed,
-            Event::Received(_) => self.follow_responses(context.io),
             _ => {}
         }
         self.advance(context)
     }
 
+    fn ended(&self, end: BackendEnd, now: Mono) -> Progress {
+        if end == BackendEnd::Silence {
+            return Progress::Reset(ResetReason::Timeout);
+        }
+        let silence = now.duration_since(self.last_heard);
+        Progress::Closed(self.last_words.and_then(|last| {
+            end.doubt(LastWords {
+                is_cut_short: self.is_dropped || matches!(self.step, Step::Responses { .. }),
+                since_response: last.since_response.map(|before| before + silence),
+                ..last
+            })
+        }))
+    }
+
     /// Takes each step that is possible now.
     pub fn advance(&mut self, context: &mut ClosingContext<'_>) -> Progress {
         self.is_delivered = self.is_delivered || untaken(&self.stream, context.io) == 0;
+        if self.has_lost_its_user(context) {
+            return Progress::Reset(ResetReason::Moved);
+        }
         if self.may_send_commands() {
             let mut sessions = self.sessions.iter();
             self.is_superseded |= sessions.any(|session| is_served_elsewhere(session, context));
@@ -150,6 +229,15 @@ impl ClosingConnection {
         Progress::Open
     }
 
+    /// Keeps the users of an overdue connection from expiring. Returns whether one lives elsewhere all the same, as after
+    /// a forced flush.
+    fn has_lost_its_user(&self, context: &mut ClosingContext<'_>) -> bool {
+        let (backend, now) = (self.backend.id(), context.now);
+        self.overdue.iter().any(|&(user, _)| {
+            context.placement.look_after(user, backend, true, now) == PlaceCheck::Elsewhere
+        })
+    }
+
     /// Shows the received bytes to the scanner, while a response is awaited.
     fn follow_responses(&mut self, io: &mut dyn Driver) {
         let Step::Responses { scanner, received } = &mut self.step else {
@@ -160,6 +248,11 @@ impl ClosingConnection {
             scanner.scan_backend(&plain).is_ok()
         });
         let has_ended = self.stream.has_finished() || self.stream.fault().is_some();
+        if let Some(last) = &mut self.last_words {
+            last.has_said_bye = scanner.has_said_bye();
+            last.is_cut_short = scanner.lacks_response();
+            self.is_dropped |= has_ended && BackendEnd::Closed.doubt(*last).is_some();
+        }
         if !is_followed || has_ended || *received > MAX_AWAITED_BYTES {
             self.step = Step::Finishing;
         }
@@ -188,15 +281,56 @@ impl ClosingConnection {
     }
 
     /// Closes the socket after the backend has.
-    pub fn close(self, context: &mut ClosingContext<'_>) {
+    pub fn close(self, doubt: Option<Doubt>, context: &mut ClosingContext<'_>) {
         // The kernel would retransmit for minutes, and the user may have another backend by then.
         if !self.is_delivered && untaken(&self.stream, context.io) > 0 {
             tcp::abort(context.io.fd(self.stream.sock));
         }
         context.io.close(self.stream.sock);
+        if let Some(doubt) = doubt {
+            self.give_up(doubt, context);
+        }
         for session in self.sessions.iter().filter(|_| self.is_end_in_doubt) {
             // In a suspension the user's other sessions may still be finishing their commands.
             if is_leaving(session, context) && session.live().cause_by_name().is_none() {
+                let snapshot = context.placement.snapshot();
+                // Without doveadm a user who always compresses could never move, so the last response must do.
+                if self.last_words.is_some_and(|last| last.is_cut_short)
+                    || context
+                        .backend_kicks
+                        .can_kick_at(self.backend.id(), &snapshot)
+                {
+                    context.give_up(session.live(), Doubt::Reset);
+                }
+                context.backend_kicks.kick(session.share(), &snapshot);
+            }
+        }
+    }
+
+    fn give_up(&self, doubt: Doubt, context: &mut ClosingContext<'_>) {
+        for session in &self.sessions {
+            context.give_up(session.live(), doubt);
+        }
+        for (user, guard) in &self.overdue {
+            if context.placement.awaits_evidence(*user, self.backend.id()) {
+                guard.give_up(doubt);
+            }
+        }
+    }
+
+    /// Has the backend probed if its packets are missing.
+    fn suspect_backend(&self, context: &mut ClosingContext<'_>) {
+        let locators = &context.placement.snapshot().locators;
+        let is_at_former_address = locators.is_changing(self.backend.id());
+        if tcp::delivery(context.io.fd(self.stream.sock)).is_unanswered && !is_at_former_address {
+            context.unreachable.suspect(self.backend);
+        }
+    }
+
+    /// Where a move goes by timeouts, it waits for this kick.
+    fn kick_leaving_users(&self, context: &mut ClosingContext<'_>) {
+        for session in &self.sessions {
+            if is_leaving(session, context) {
                 let snapshot = context.placement.snapshot();
                 context.backend_kicks.kick(session.share(), &snapshot);
             }
@@ -205,37 +339,39 @@ impl ClosingConnection {
 
     /// Resets the connection. The backend's process may survive that, so a user who leaves is kicked there.
     pub fn reset(self, reason: ResetReason, context: &mut ClosingContext<'_>) {
-        let socket = context.io.fd(self.stream.sock);
-        let locators = &context.placement.snapshot().locators;
-        let is_at_former_address = locators.is_changing(self.backend.id());
-        if reason == ResetReason::Timeout
-            && tcp::delivery(socket).is_unanswered
-            && !is_at_former_address
-        {
-            context.unreachable.suspect(self.backend);
+        if reason == ResetReason::Timeout {
+            self.suspect_backend(context);
         }
-        reset(socket, reason);
+        reset(context.io.fd(self.stream.sock), reason);
         context.io.close(self.stream.sock);
-        // A fenced proxy sends nothing to any backend, and a fenced backend has lost the process.
-        let may_kick = !matches!(reason, ResetReason::Lease | ResetReason::BackendFenced);
-        for session in self.sessions.iter().filter(|_| may_kick) {
-            if is_leaving(session, context) {
-                let snapshot = context.placement.snapshot();
-                context.backend_kicks.kick(session.share(), &snapshot);
-            }
+        // A fenced proxy counts as lost, and sends nothing to any backend. A fenced backend has lost the process.
+        if !matches!(reason, ResetReason::Lease | ResetReason::BackendFenced) {
+            self.give_up(Doubt::Reset, context);
+            self.kick_leaving_users(context);
         }
     }
 
     /// `suppressed`: how many such lines were left out before this one.
     pub fn log_reset(&self, reason: ResetReason, suppressed: u64) {
+        let (backend, whose, more) = (self.backend, self.whose(), left_out(suppressed));
+        tracing::warn!("reset the connection to {backend}: {reason}{whose}{more}");
+    }
+
+    /// As [`ClosingConnection::log_reset`].
+    pub fn log_overdue(&self, suppressed: u64) {
+        let (backend, whose, more) = (self.backend, self.whose(), left_out(suppressed));
+        tracing::warn!(
+            "{backend} has not closed a connection in time, so its user stays there until it does; check the backend \
+             and its storage{whose}{more}"
+        );
+    }
+
+    fn whose(&self) -> String {
         let live = self.sessions.first().map(|session| session.live());
-        let whose = live.map_or_else(String::new, |live| {
+        live.map_or_else(String::new, |live| {
             let user = shown(&live.about.user);
             format!(": user=<{user}>, session=<{}>", live.position.id)
-        });
-        let backend = self.backend;
-        let more = left_out(suppressed);
-        tracing::warn!("reset the connection to {backend}: {reason}{whose}{more}");
+        })
     }
 }
 

@@ -281,7 +281,8 @@ fn a_query_line() -> BoxedStrategy<Command<'static>> {
 
 fn a_line_about_tasks() -> BoxedStrategy<Command<'static>> {
     use crate::ring::{
-        EvacuationLine, MAX_MAY_MOVE, MayMove, MoveRequest, PaceFlags, PaceQuestion, Task,
+        Closure, EvacuationLine, MAX_MAY_LEAVE, MAX_MAY_MOVE, MayLeave, MayMove, MoveRequest,
+        PaceFlags, PaceQuestion, Task,
     };
     let task = (an_id(), any::<(Hash, u32)>(), bytes(300), bytes(300));
     let task = task.prop_map(|(proxy, (hash, seconds), activity, user)| Task {
@@ -290,6 +291,29 @@ fn a_line_about_tasks() -> BoxedStrategy<Command<'static>> {
         seconds,
         activity: Task::text(&activity),
         user: Task::text(&user),
+    });
+    let task = task.boxed();
+    let closure = prop::sample::select(&[Closure::Free, Closure::Open, Closure::Overdue][..]);
+    let leaving = prop::collection::vec((any::<Hash>(), closure), 0..=MAX_MAY_LEAVE);
+    let head = (
+        an_id(),
+        any::<std::net::Ipv6Addr>(),
+        any::<([u32; 3], [bool; 2])>(),
+    );
+    let fields = (head, leaving, prop::option::of(task.clone()));
+    let departure = fields.prop_map(|((asker, backend, (numbers, flags)), users, example)| {
+        let ([number, hops, signatures], [closes, is_unsupported]) = (numbers, flags);
+        Command::MayLeave(MayLeave {
+            asker,
+            number,
+            hops,
+            backend: crate::identity::BackendId::new(backend.into()),
+            closes,
+            is_unsupported,
+            signatures,
+            users,
+            example,
+        })
     });
     let users = prop::collection::vec(any::<Hash>(), 0..=MAX_MAY_MOVE);
     let fields = (an_id(), any::<[u32; 3]>(), users, prop::option::of(task));
@@ -338,6 +362,7 @@ fn a_line_about_tasks() -> BoxedStrategy<Command<'static>> {
         })
     });
     prop_oneof![
+        departure,
         Just(Command::AskFirst),
         Just(Command::Keepalive),
         any::<u32>().prop_map(Command::Goodbye),

@@ -20,7 +20,7 @@ const SEND_LIMIT: Duration = Duration::from_secs(10);
 fn move_away(rig: &Rig, login: &Login) -> Client {
     let new = next_backend(login.backend);
     wait_until("the move is taken", PATIENCE, || {
-        rig.try_command(0, &format!("move {} {}", login.user, address(new)))
+        rig.try_overruling(0, &format!("move {} {}", login.user, address(new)))
             .is_ok
     });
     let client = wait_for("a login after the move", 2 * PATIENCE, || {

@@ -10,6 +10,7 @@ use super::backends::State;
 use super::client::Client;
 use super::rig::{BACKENDS, Rig, Spec, next_backend, pop3};
 use crate::interop::chaos::network::address;
+use homing_kit::clock::wait_until;
 use homing_kit::e2e::PATIENCE;
 
 #[test]
@@ -32,10 +33,16 @@ fn a_session_that_an_operator_has_ended_delivers_nothing() {
     ];
     rig.command(0, &format!("down {}", address(old)));
     for ((client, login), command) in sessions.iter_mut().zip(commands) {
-        rig.command(0, &command);
+        // Nothing shows that the processes have ended, so nobody moves yet.
+        let said = rig.try_command(0, &command);
+        assert_eq!(said.is_ok, command.starts_with("kick"), "{said:?}");
         client.expect_end(PATIENCE);
-        assert_eq!(rig.queues(0, login), None, "after {command}");
+        wait_until("the socket is gone", PATIENCE, || {
+            rig.queues(0, login).is_none()
+        });
     }
+    rig.command(0, &format!("backend health overrule {}", address(old)));
+    rig.command(0, &format!("flush {}", address(old)));
     let logins: Vec<_> = sessions.into_iter().map(|it| it.1).chain([gone]).collect();
     for login in &logins {
         assert_ne!(rig.log_in(0, &login.user).1.backend, old);

@@ -146,7 +146,7 @@ impl Chaos<'_> {
                 let operator = scope.spawn(|| {
                     sleep(delay);
                     for command in &commands {
-                        let said = rig.try_command(at, command);
+                        let said = rig.try_overruling(at, command);
                         if !said.is_ok {
                             println!("{command} at proxy {at}: {}", said.stderr.trim_end());
                         }

@@ -404,6 +404,19 @@ impl Rig {
         said
     }
 
+    /// Runs a command, and once more after an overrule if it asks for one. These backends have no doveadm port that
+    /// could show what a lost proxy has left there.
+    pub fn try_overruling(&self, proxy: usize, words: &str) -> Said {
+        let said = self.try_command(proxy, words);
+        let overrules = BACKENDS.map(|it| format!("backend health overrule {}", address(it)));
+        match overrules.iter().find(|it| said.stderr.contains(*it)) {
+            Some(overrule) if self.try_command(proxy, overrule).is_ok => {
+                self.try_command(proxy, words)
+            }
+            _ => said,
+        }
+    }
+
     /// The rows of a command's JSON.
     #[track_caller]
     pub fn list(&self, proxy: usize, words: &str) -> Vec<Value> {

@@ -66,7 +66,7 @@ fn move_and_log_in(rig: &Rig, proxy: usize, user: &str) {
         let command = format!("move {user} {}", address(new));
         // While the ring closes round the sick proxy, a command may find no majority.
         wait_until(&command, PATIENCE, || {
-            rig.try_command(proxy, &command).is_ok
+            rig.try_overruling(proxy, &command).is_ok
         });
         for proxy in HEALTHY {
             assert_eq!(log_in_eventually(rig, proxy, user), new, "{user}");

@@ -96,7 +96,7 @@ fn only_the_proxy_that_is_cut_off_says_that_it_will_be_fenced() {
 }
 
 #[test]
-fn held_moves_and_waiting_new_users_show_until_the_ring_is_whole() {
+fn waiting_new_users_show_until_the_ring_is_whole() {
     let rig = Rig::start(Spec::FENCED);
     let (_, login) = rig.log_in(0, "ann");
     rig.kill(2);
@@ -107,7 +107,9 @@ fn held_moves_and_waiting_new_users_show_until_the_ring_is_whole() {
     let moving = format!("move ann {}", address(next_backend(login.backend)));
     thread::scope(|scope| {
         scope.spawn(|| rig.try_command(0, &moving));
-        says("1 move held for more than 5 s");
+        says("new users wait");
+        // The move is not announced, so its user is served meanwhile.
+        assert_eq!(rig.log_in(0, "ann").1.backend, login.backend);
         // The proxies agree on this change too, and new users have waited since the first one.
         weigh(102);
         sleep(Duration::from_millis(500));

@@ -32,7 +32,7 @@ const ALWAYS: [&str; 7] = [
 ];
 /// What members say about one that the test has cut off, and that one about them. First Dovecot's
 /// words, then Homing's.
-const ABOUT_CUT: [&str; 18] = [
+const ABOUT_CUT: [&str; 19] = [
     "Connection refused",
     "Connection closed",
     "Connection reset by peer",
@@ -53,6 +53,7 @@ const ABOUT_CUT: [&str; 18] = [
     ": closed: Ping timeout",
     ": closed: Handshake timeout",
     " is missing: sessions and logins go on",
+    " was lost without a clean stop",
 ];
 /// What members say while all of them start: about others that have not started yet, or have a master that takes
 /// connections for a director which has not; and about neighbours for a moment, until the right ones are there.

@@ -127,8 +127,15 @@ impl BackendFlush {
         if is_confirmed && closing.has_forgotten {
             return false;
         }
-        if deadline <= mover.tier.now().mono {
-            self.unconfirmed = Some(backend);
+        let now = mover.tier.now().mono;
+        // A forgotten user would get any backend that comes up.
+        let mut users = closing.users.iter().filter(|_| is_confirmed);
+        let kept = users.find_map(|&user| mover.evidence.obstacle(user, backend, now));
+        if kept.is_some() || deadline <= now {
+            match kept {
+                Some((obstacle, _)) => self.holding.add_all(backend, closing.users.len(), obstacle),
+                None => self.unconfirmed = Some(backend),
+            }
             self.not_emptied.push(backend);
             self.findings = Findings::default();
             self.backends.pop_front();

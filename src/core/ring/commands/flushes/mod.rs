@@ -1,6 +1,7 @@
 //! Flushes: the users of a backend are moved to where the hash ring would place them, a bounded number at a time
 //! (docs/protocol/ring.md, moves). `evacuating` has what is special about backends that are down, and `pacing` how fast
-//! users leave the others. `closing` forgets, with fencing, the users who have nowhere to go.
+//! users leave the others. `closing` forgets, with fencing, the users who have nowhere to go, and `holding` counts those
+//! who must stay.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::num::NonZeroU32;
@@ -30,9 +31,11 @@ use homing_wire::upgrade_state::{FlushPace, GracefulAction, WaitingCommand};
 
 mod closing;
 mod evacuating;
+mod holding;
 mod pacing;
 
 use closing::Closing;
+use holding::Holding;
 
 /// Most flushes that look through the table at a time. An operator runs one, and each holds the users of a shard.
 const MAX_FLUSHES: usize = 16;
@@ -281,6 +284,7 @@ struct BackendFlush {
     unconfirmed: Option<BackendId>,
     moved: u64,
     findings: Findings,
+    holding: Holding,
     pause: Option<FlushPause>,
     /// Some users were only asked for in this pass.
     has_active_users: bool,
@@ -319,6 +323,7 @@ impl BackendFlush {
             unconfirmed: None,
             moved: 0,
             findings: Findings::default(),
+            holding: Holding::default(),
             pause: None,
             has_active_users: false,
             yields: false,
@@ -351,7 +356,7 @@ impl BackendFlush {
         mesh.log(Event::ResetOver(self.moved, self.backend_count, took));
         let result = match (self.unconfirmed, self.staying, self.staying_task) {
             (Some(backend), ..) => Err(CommandError::NotClosed(backend)),
-            (None, 0, _) => Ok(()),
+            (None, 0, _) => self.holding.into_result(),
             (None, count, Some(task)) => {
                 Err(CommandError::Stays(Box::new(Staying { count, task })))
             }
@@ -397,6 +402,9 @@ impl BackendFlush {
             let list = mover.task_waits.get(Plan::Flush(self.ticket, backend));
             if self.shard < SHARDS {
                 self.find_users(backend, mover);
+            } else if self.awaits_departures(backend, mover) {
+                // Each verdict brings a turn.
+                return false;
             } else if !self.has_active_users && list.is_some_and(|list| list.waiting() > 0) {
                 // Each answer brings a turn, but a question may be lost.
                 mover
@@ -467,7 +475,12 @@ impl BackendFlush {
                 mover.tier.mesh.timers_mut().advance(Timer::Flushes, turn);
                 return false;
             }
-            if waits_for_tasks {
+            if self.holding.contains(key) {
+                // She has had her attempt.
+            } else if mover.is_kept(key, backend) || grace.is_some() && mover.is_held(key, backend)
+            {
+                self.holding.add(key, backend, mover.moves.departures());
+            } else if waits_for_tasks {
                 let until = mover.end_of_wait();
                 let list = mover.task_waits.list(Plan::Flush(self.ticket, backend));
                 // They are asked for while others move, so the question costs no time.
@@ -475,7 +488,7 @@ impl BackendFlush {
                     return false;
                 }
                 list.add(key, Some(until));
-            } else if !mover.has_room(limit) && mover.moves.running().state(key).is_none() {
+            } else if !mover.has_room(limit) && !mover.moves.contains(key) {
                 return false;
             } else if let Some(grace) = grace {
                 // Whether it has gone is seen in the next pass.
@@ -582,7 +595,8 @@ impl BackendFlush {
             Some(to) => {
                 self.findings.is_occupied = true;
                 self.moved += 1;
-                mover.start(key, to, self.limit(mover));
+                mover.start(key, backend, to, self.limit(mover));
+                self.holding.follow(key, mover.moves.departures());
             }
             None => {
                 self.moved += 1;
@@ -644,7 +658,7 @@ impl BackendFlush {
             }
             tier.end_batch();
         }
-        if !self.must_look_again(backend, tier) {
+        if !self.must_look_again(backend, tier) && !self.tries_again(tier) {
             if staying == 0 && self.must_note_closing(backend, tier) {
                 lines.drop_backend(backend, Fate::Emptied, None, None, tier);
             }
@@ -655,7 +669,9 @@ impl BackendFlush {
                 .take(plan, tier)
                 .and_then(|list| list.staying_task);
             self.staying += staying;
-            self.not_emptied.extend((staying > 0).then_some(backend));
+            let has_held_users = self.holding.end_backend();
+            self.not_emptied
+                .extend((staying > 0 || has_held_users).then_some(backend));
             self.staying_task = task.or(self.staying_task.take());
         }
     }

@@ -1,0 +1,109 @@
+//! The users of a flush who must stay, since their processes at the backend may still run.
+//!
+//! An operator's flush tries each user once, and fails with those who are left. Health's goes on until the backend is
+//! empty or up again, so that logins keep waiting for their move.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::{BackendFlush, FlushPause};
+use crate::UserKey;
+use crate::evidence::{HeldUsers, Obstacle};
+use crate::ring::commands::mover::Mover;
+use crate::ring::driver::{Asker, CommandError, Table};
+use crate::ring::moves::departures::Departures;
+use crate::ring::tier::TierState;
+use homing_wire::identity::BackendId;
+
+/// Health's pause between two attempts. A user whose login waits is asked for each second.
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Default)]
+pub(super) struct Holding {
+    /// The users whose departures from the present backend may still be under way.
+    departing: Vec<UserKey>,
+    /// The users who stay at the present backend.
+    held: BTreeSet<UserKey>,
+    /// Why one user stays, and how many do at the earlier backends.
+    summary: Option<HeldUsers>,
+}
+
+impl Holding {
+    pub fn contains(&self, key: UserKey) -> bool {
+        self.held.contains(&key)
+    }
+
+    /// The flush has begun to move a user.
+    pub fn follow(&mut self, key: UserKey, departures: &Departures) {
+        self.departing
+            .extend(departures.contains(key).then_some(key));
+    }
+
+    /// Counts a user if she has stayed in her last attempt. Returns whether she has.
+    pub fn add(&mut self, key: UserKey, backend: BackendId, departures: &Departures) -> bool {
+        let Some(obstacle) = departures.obstacle_of(key, backend) else {
+            return false;
+        };
+        self.held.insert(key);
+        self.summary = Some(HeldUsers {
+            backend,
+            count: self.summary.as_ref().map_or(0, |before| before.count),
+            obstacle: obstacle.clone(),
+        });
+        true
+    }
+
+    /// All users of a backend stay, and the flush is done with it.
+    pub fn add_all(&mut self, backend: BackendId, count: usize, obstacle: Obstacle) {
+        self.summary = Some(HeldUsers {
+            backend,
+            count: count + self.summary.as_ref().map_or(0, |before| before.count),
+            obstacle,
+        });
+    }
+
+    /// The flush goes on to its next backend. Returns whether users stay at this one.
+    pub fn end_backend(&mut self) -> bool {
+        let count = std::mem::take(&mut self.held).len();
+        if let Some(summary) = &mut self.summary {
+            summary.count += count;
+        }
+        count > 0
+    }
+
+    pub fn into_result(self) -> Result<(), CommandError> {
+        let held = self.summary.filter(|summary| summary.count > 0);
+        held.map_or(Ok(()), |held| Err(CommandError::Held(Box::new(held))))
+    }
+}
+
+impl BackendFlush {
+    /// Takes the verdicts on the departures that this flush has begun. Returns whether some are still to come.
+    pub(super) fn awaits_departures<T: Table>(
+        &mut self,
+        backend: BackendId,
+        mover: &Mover<'_, T>,
+    ) -> bool {
+        let departures = mover.moves.departures();
+        while let Some(key) = (self.holding.departing).pop_if(|key| !departures.contains(*key)) {
+            if self.holding.add(key, backend, departures) {
+                self.moved = self.moved.saturating_sub(1);
+            }
+        }
+        !self.holding.departing.is_empty()
+    }
+
+    /// Plans health's next attempt, if users have stayed.
+    pub(super) fn tries_again(&mut self, tier: &TierState) -> bool {
+        if self.ticket.asker() != Asker::Health || self.holding.held.is_empty() {
+            return false;
+        }
+        self.holding = Holding::default();
+        let next = tier.now().mono + RETRY_PAUSE;
+        self.pause = Some(FlushPause {
+            earliest: next,
+            latest: next,
+        });
+        true
+    }
+}

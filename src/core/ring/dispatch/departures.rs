@@ -1,0 +1,194 @@
+//! MAY-LEAVE at each proxy, and what follows when a departure of this one has ended.
+
+use crate::evidence::HeldUsers;
+use crate::ring::Ring;
+use crate::ring::driver::{
+    BackendConnections, CommandError, ConnId, LocalProxy, OpenConnections, RequestError, Table,
+};
+use crate::ring::moves::UserMoves;
+use crate::ring::moves::departures::{Decided, Verdict};
+use crate::ring::moves::leaving::{hashed_backend, still_on};
+use crate::ring::tier::questions::Plan;
+use crate::{UserHash, UserKey};
+use homing_wire::ring::{Closure, Command, MayLeave};
+
+/// Questions that a proxy without a ring answers for itself in one input: looking, closing, and the release.
+const ROUNDS_AT_ONCE: usize = 3;
+
+impl Ring {
+    /// Sends the questions that are due, and announces the moves of users who may leave.
+    pub(super) fn advance_departures<T: Table>(&mut self, table: &mut T) {
+        self.moves.open_expired_gates(&mut self.tier, table);
+        let leases = self.tier.leases();
+        if self.interrupted.is_upgrading() || leases.is_fenced(&self.tier.mesh) || leases.is_half()
+        {
+            self.moves.cancel_departures();
+        }
+        for _ in 0..ROUNDS_AT_ONCE {
+            for question in self.moves.departures_mut().questions(&mut self.tier) {
+                self.pass_on_may_leave(question, table);
+            }
+            self.follow_verdicts(table);
+        }
+        let (given_up, now) = (self.evidence.given_up(), self.tier.now().mono);
+        let departures = self.moves.departures_mut();
+        departures.end_rests(|backend| given_up.has_any_at(backend), now);
+    }
+
+    /// See [`crate::ring::RingView::held_users`].
+    pub(in crate::ring) fn held_users(&self) -> Vec<(HeldUsers, bool)> {
+        let held = self.moves.departures().held_users(self.tier.now().mono);
+        let wanted = held.filter_map(|held| {
+            let is_down = self.backends().find(held.backend)?.down;
+            (is_down || self.tier.drains().is_active(held.backend)).then_some((held, is_down))
+        });
+        wanted.collect()
+    }
+
+    /// Handles a received MAY-LEAVE line.
+    pub(super) fn may_leave_received<T: Table>(
+        &mut self,
+        id: ConnId,
+        mut question: MayLeave,
+        table: &mut T,
+    ) {
+        let mesh = &mut self.tier.mesh;
+        if question.asker == mesh.me() {
+            self.may_leave_is_home(&question, table);
+            // Behind the next line of this read the answer might not hold any more.
+            return self.follow_verdicts(table);
+        }
+        if !mesh.may_go_on(question.hops, 0) {
+            return;
+        }
+        if !question.is_unsupported {
+            return self.pass_on_may_leave(question, table);
+        }
+        question.hops += 1;
+        if let Some(left) = mesh.left().filter(|&left| left != id) {
+            mesh.send(left, &Command::MayLeave(question));
+        }
+    }
+
+    /// Answers a question here, and sends it on. At a gap in the ring it is lost.
+    fn pass_on_may_leave<T: Table>(&mut self, mut question: MayLeave, table: &mut T) {
+        let mesh = &self.tier.mesh;
+        let is_ours = question.asker == mesh.me();
+        question.is_unsupported = !self.tier.requires_evidence()
+            || mesh.right().is_some() && !mesh.has_right_of_own_level();
+        if !question.is_unsupported {
+            self.answer_may_leave(&mut question, table);
+        }
+        question.hops += 1;
+        let mesh = &mut self.tier.mesh;
+        let next = if question.is_unsupported {
+            mesh.left().filter(|_| !is_ours)
+        } else {
+            mesh.right()
+        };
+        match next {
+            Some(next) => mesh.send(next, &Command::MayLeave(question)),
+            None if is_ours => self.may_leave_is_home(&question, table),
+            None => {}
+        }
+    }
+
+    /// Closes or opens the users' gates, and leaves out those who have a connection here.
+    fn answer_may_leave<T: Table>(&mut self, question: &mut MayLeave, table: &mut T) {
+        let tier = &mut self.tier;
+        let signature = self.evidence.serving.signature(tier);
+        let known = tier.backends().find(question.backend);
+        let tag = known.map(|backend| backend.tag);
+        let is_sure = tag.is_some() && signature.is_some() && table.proxy().knows_all_tasks();
+        question.signatures = question.signatures.wrapping_add(signature.unwrap_or(0));
+        let (backend, asker) = (question.backend, question.asker);
+        for (hash, closure) in &mut question.users {
+            let user = UserHash(hash.get());
+            match tag.map(|tag| UserKey { tag, hash: user }) {
+                Some(key) if question.closes => {
+                    self.moves.close_gate(key, backend, asker, tier, table)
+                }
+                Some(key) => self.moves.release_gate(key, asker, tier, table),
+                None => {}
+            }
+            let own = match table.proxy().open_connections(user, backend) {
+                OpenConnections::Overdue(local) => {
+                    let example = || local.to_task(*hash, tier.mesh.me());
+                    question.example.get_or_insert_with(example);
+                    Closure::Overdue
+                }
+                OpenConnections::Some if question.closes => Closure::Open,
+                OpenConnections::Some | OpenConnections::None if is_sure => Closure::Free,
+                OpenConnections::Some | OpenConnections::None => Closure::Open,
+            };
+            *closure = own.max(*closure);
+        }
+        // The records go ahead of the line, so the asker has them.
+        self.evidence
+            .record_given_up(false, &mut self.records, tier, table);
+    }
+
+    fn may_leave_is_home<T: Table>(&mut self, answer: &MayLeave, table: &mut T) {
+        self.evidence
+            .advance(&mut self.records, &mut self.tier, table);
+        let may_move = self.may_begin_move();
+        let (evidence, tier) = (&self.evidence, &mut self.tier);
+        let departures = self.moves.departures_mut();
+        departures.answered(answer, may_move, evidence, tier, table.proxy());
+    }
+
+    fn follow_verdicts<T: Table>(&mut self, table: &mut T) {
+        let all = self.moves.departures_mut().take_decided();
+        if !all.is_empty() {
+            self.flushes.wake(&mut self.tier.mesh);
+        }
+        for decided in all {
+            let (key, from) = (decided.key, decided.from);
+            if let Verdict::Leaves(true) = decided.verdict {
+                self.evidence
+                    .user_is_gone(key.hash, from, &mut self.records, &mut self.tier);
+            }
+            let may_leave = matches!(decided.verdict, Verdict::Leaves(_));
+            let has_moved = self.follow_verdict(decided, table);
+            if may_leave && !has_moved {
+                self.moves.departures_mut().release(key, from);
+            }
+            self.moves.end_exemption(key);
+        }
+    }
+
+    /// Announces a move, and answers its command. Returns whether the user has moved.
+    fn follow_verdict<T: Table>(&mut self, decided: Decided, table: &mut T) -> bool {
+        let Decided { key, from, .. } = decided;
+        let is_there = still_on(from, key, &mut self.tier, table).is_some();
+        let Some(single) = decided.single else {
+            let to = hashed_backend(key, &self.tier).filter(|&to| is_there && to != from);
+            let to = to.filter(|_| matches!(decided.verdict, Verdict::Leaves(_)));
+            match to {
+                Some(to) => self.moves.start(key, to, &mut self.tier, table),
+                None => self.tier.change_drains().0.count_stayed(from),
+            }
+            return to.is_some();
+        };
+        // A later command has overtaken it.
+        if !self.task_waits.contains(Plan::Move(single)) {
+            return false;
+        }
+        self.task_waits.remove(Plan::Move(single), &mut self.tier);
+        let result = match decided.verdict {
+            Verdict::Stays(obstacle) => Err(CommandError::Held(Box::new(HeldUsers {
+                backend: from,
+                count: 1,
+                obstacle,
+            }))),
+            Verdict::Leaves(_) if is_there => {
+                UserMoves::check_target(single.user, single.to, &mut self.tier, table)
+                    .map(|_| self.moves.start(key, single.to, &mut self.tier, table))
+            }
+            Verdict::Leaves(_) => Err(CommandError::Moving),
+        };
+        let has_moved = result.is_ok();
+        self.answer(single.ticket, result.map_err(RequestError::Command));
+        has_moved
+    }
+}

@@ -1,0 +1,64 @@
+//! The seam between the ring and the connections that its process has to backends.
+
+use homing_wire::identity::BackendId;
+
+use super::LocalTask;
+use crate::evidence::Doubt;
+use crate::{Mono, UserHash};
+
+/// Whom a process serves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Clientele {
+    /// Nobody: the process is a witness.
+    Nobody,
+    /// Only clients that connect to it.
+    Direct,
+    /// Also Dovecot's login processes, whose connections it does not see.
+    Dovecot,
+}
+
+/// The connections of one user to one backend.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum OpenConnections {
+    /// There is none.
+    None,
+    /// Some are in use, or are being closed.
+    Some,
+    /// The backend has not closed this one in time.
+    Overdue(LocalTask),
+}
+
+/// A connection whose close this process cannot see any more.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GivenUpConnection {
+    /// The backend.
+    pub backend: BackendId,
+    /// The user's hash and name. `None`: there were too many to keep.
+    pub user: Option<(UserHash, Vec<u8>)>,
+    /// Why it was given up.
+    pub doubt: Doubt,
+}
+
+/// The connections of this process to backends, as the ring sees them. No method waits.
+pub trait BackendConnections {
+    /// Whom this process serves.
+    fn clientele(&self) -> Clientele;
+
+    /// The logins, sessions and tasks of a user at a backend, and what is left of ended ones. A connection that is
+    /// missing here was closed, or is in the next [`BackendConnections::take_given_up`].
+    fn open_connections(&self, user: UserHash, backend: BackendId) -> OpenConnections;
+
+    /// The connections that were given up since the last call. `with_overdue`: also those that are still open, since this
+    /// process is about to end.
+    fn take_given_up(&mut self, with_overdue: bool) -> Vec<GivenUpConnection>;
+
+    /// An operator says that a backend is switched off, so its present connections have no process.
+    fn backend_is_off(&mut self, backend: BackendId);
+
+    /// Whether the doveadm port of a backend is configured, and is not known to fail.
+    fn can_kick_at(&self, backend: BackendId) -> bool;
+
+    /// Has a backend end the processes of a user, if that is possible within a second. Returns when the last `who` was
+    /// sent that has lacked the user.
+    fn kick_at(&mut self, user: UserHash, backend: BackendId) -> Option<Mono>;
+}

@@ -1,0 +1,347 @@
+//! Keeps the records of given-up connections, and lifts them on evidence (docs/protocol/ring.md, evidence).
+//!
+//! | module | what it is about |
+//! |---|---|
+//! | `serving` | which proxies may have connections, and which are lost |
+//!
+//! Any proxy may lift a record. The lift outranks only the record that this proxy has seen, and no later one.
+
+mod serving;
+
+use std::collections::BTreeMap;
+
+use super::driver::{BackendConnections, Clientele, Event, Notice, Table};
+use super::records::RecordKeeper;
+use super::tier::TierState;
+use super::timers::Timer;
+use crate::evidence::{Connections, Doubt, GivenUp, Obstacle, PROCESS_LIFETIME, Sign};
+use crate::records::{RecordChange, RecordKind};
+use crate::{Mono, UserHash};
+use homing_wire::identity::BackendId;
+use homing_wire::ring::Task;
+
+pub(crate) use serving::Serving;
+
+/// With this many records, one for each backend stands for all further users. Each change rewrites their file.
+const MAX_USER_RECORDS: usize = 2000;
+
+/// A record, as this process has known it.
+#[derive(Clone, Copy, Debug)]
+struct Age {
+    stamp: u64,
+    known_since: Mono,
+    /// Since when the backend has answered without a break. `None`: it does not.
+    answered_since: Option<Mono>,
+}
+
+/// What the last review has read. Another one is due when any of it has changed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Versions {
+    given_up: u64,
+    overruled: u64,
+    backends: u64,
+    listed: usize,
+    is_serving: bool,
+}
+
+/// What this proxy knows of processes that may have outlived their connections.
+#[derive(Debug, Default)]
+pub(crate) struct Evidence {
+    pub serving: Serving,
+    given_up: GivenUp,
+    ages: BTreeMap<Connections, Age>,
+    /// Health says nothing of a backend that is missing here.
+    signs: BTreeMap<BackendId, Sign>,
+    /// `None`: the next review is due in any case.
+    reviewed: Option<Versions>,
+    /// The [`crate::records::Records::version`] up to which the proxy was told of operators' overrules.
+    overruled_version: u64,
+}
+
+/// Whether users leave this backend only on evidence. The sides of a pair share no storage, and nothing is promised
+/// beside a proxy without a lease.
+pub(crate) fn is_required(backend: BackendId, tier: &TierState) -> bool {
+    let known = tier.backends().find(backend);
+    tier.requires_evidence()
+        && tier.leases().unfenced().next().is_none()
+        && known.is_some_and(|known| tier.role(known).is_none())
+}
+
+impl Evidence {
+    pub fn new(tier: &TierState) -> Evidence {
+        Evidence {
+            overruled_version: tier.records().version(),
+            ..Evidence::default()
+        }
+    }
+
+    /// What the records have against a user's leaving a backend, and since when this proxy knows that.
+    pub fn obstacle(
+        &self,
+        user: UserHash,
+        backend: BackendId,
+        now: Mono,
+    ) -> Option<(Obstacle, Mono)> {
+        let (connections, record) = self.given_up.keeping(user, backend)?;
+        let age = self.ages.get(&connections);
+        let end = age.and_then(|age| age.expiry(connections.doubt));
+        let obstacle = Obstacle::GivenUp {
+            doubt: connections.doubt,
+            whose: record.text.to_string(),
+            minutes: end.map(|end| end.duration_since(now).as_secs().div_ceil(60)),
+        };
+        Some((obstacle, age.map_or(now, |age| age.known_since)))
+    }
+
+    /// The records in force, as of the last [`Evidence::advance`].
+    pub fn given_up(&self) -> &GivenUp {
+        &self.given_up
+    }
+
+    /// Takes what health now says of all backends.
+    pub fn set_signs<T: Table>(
+        &mut self,
+        signs: &[(BackendId, Sign)],
+        records: &mut RecordKeeper,
+        tier: &mut TierState,
+        table: &mut T,
+    ) {
+        let before = std::mem::replace(&mut self.signs, signs.iter().copied().collect());
+        self.reviewed = None;
+        if table.proxy().clientele() != Clientele::Dovecot {
+            return;
+        }
+        let doubt = Doubt::Relayed(tier.mesh.me());
+        for &(backend, sign) in signs {
+            let has_answered = before.get(&backend).is_none_or(|it| it.is_answer());
+            if has_answered && matches!(sign, Sign::Silent | Sign::Failed { .. }) {
+                give_up_all_at(backend, doubt, "", records, tier);
+            }
+        }
+    }
+
+    /// An operator says that the processes without a connection have ended. If the backend does not answer, all have.
+    pub fn overrule(&self, backend: BackendId, records: &mut RecordKeeper, tier: &mut TierState) {
+        for (connections, _) in self.given_up.iter() {
+            if connections.backend == backend {
+                records.lift(RecordKind::GivenUp, &connections.key(), tier);
+            }
+        }
+        let sign = self.signs.get(&backend);
+        if !matches!(
+            sign,
+            Some(Sign::Answers | Sign::Refuses | Sign::Failed { responds: true })
+        ) {
+            let change = RecordChange {
+                kind: RecordKind::Overrule,
+                key: backend.wire_form().to_string().into_bytes(),
+                text: Some(String::new()),
+            };
+            // Without room the connections stay open, which is the safe side.
+            let _ = records.change(&change, tier);
+        }
+    }
+
+    /// A backend's `who` has lacked a user.
+    pub fn user_is_gone(
+        &self,
+        user: UserHash,
+        backend: BackendId,
+        records: &mut RecordKeeper,
+        tier: &mut TierState,
+    ) {
+        for doubt in [Doubt::Reset, Doubt::Dropped] {
+            let connections = Connections {
+                backend,
+                user: Some(user),
+                doubt,
+            };
+            records.lift(RecordKind::GivenUp, &connections.key(), tier);
+        }
+    }
+
+    /// Records the connections that this process has given up, and lifts the records that evidence has ended.
+    pub fn advance<T: Table>(
+        &mut self,
+        records: &mut RecordKeeper,
+        tier: &mut TierState,
+        table: &mut T,
+    ) {
+        self.serving.advance(records, tier, table);
+        self.record_given_up(false, records, tier, table);
+        let now = tier.now().mono;
+        let is_due = tier.mesh.timers_mut().take_due(Timer::Evidence, now);
+        if is_due || self.reviewed != Some(self.versions(tier)) {
+            self.follow_overrules(tier, table);
+            self.review(records, tier);
+            self.reviewed = Some(self.versions(tier));
+        }
+    }
+
+    /// See [`BackendConnections::take_given_up`].
+    pub fn record_given_up<T: Table>(
+        &self,
+        with_overdue: bool,
+        records: &mut RecordKeeper,
+        tier: &mut TierState,
+        table: &mut T,
+    ) {
+        for connection in table.proxy().take_given_up(with_overdue) {
+            let (backend, doubt) = (connection.backend, connection.doubt);
+            let sign = self.signs.get(&backend);
+            if !is_required(backend, tier) || sign.is_some_and(|&sign| doubt.is_ended_by(sign)) {
+                continue;
+            }
+            let has_room = tier.records().count(RecordKind::GivenUp) < MAX_USER_RECORDS;
+            let (user, name) = connection.user.filter(|_| has_room).unzip();
+            let connections = Connections {
+                backend,
+                user,
+                doubt,
+            };
+            let name = Task::text(&name.unwrap_or_default());
+            give_up(connections, &name, records, tier);
+        }
+    }
+
+    /// This process ends with its sessions. The snapshot has the last records, for the disk.
+    pub fn stop<T: Table>(&self, records: &mut RecordKeeper, tier: &mut TierState, table: &mut T) {
+        self.record_given_up(true, records, tier, table);
+        self.serving.stop(records, tier);
+        tier.refresh(table);
+    }
+
+    fn versions(&self, tier: &TierState) -> Versions {
+        Versions {
+            given_up: tier.records().version_of(RecordKind::GivenUp),
+            overruled: tier.records().version_of(RecordKind::Overrule),
+            backends: tier.backends().changes(),
+            listed: tier.mesh.listed().count(),
+            is_serving: self.serving.is_announced() && tier.is_synced(),
+        }
+    }
+
+    /// An overrule counts for the connections that are older than its arrival here.
+    fn follow_overrules<T: Table>(&mut self, tier: &TierState, table: &mut T) {
+        let records = tier.records();
+        let known = std::mem::replace(&mut self.overruled_version, records.version());
+        for line in records.lines_since(RecordKind::Overrule, known) {
+            let address = str::from_utf8(&line.key)
+                .ok()
+                .and_then(|it| it.parse().ok());
+            if let Some(address) = address.filter(|_| line.value.is_some()) {
+                table.proxy().backend_is_off(BackendId::new(address));
+            }
+        }
+    }
+
+    fn review(&mut self, records: &mut RecordKeeper, tier: &mut TierState) {
+        let now = tier.now().mono;
+        let given_up = GivenUp::of(tier.records());
+        let mut ages = BTreeMap::new();
+        let mut has_lifted = false;
+        for (connections, record) in given_up.iter() {
+            let known = self.ages.get(&connections);
+            let known = known.filter(|age| age.stamp == record.stamp);
+            let answered_since = known.and_then(|age| age.answered_since).unwrap_or(now);
+            let age = Age {
+                stamp: record.stamp,
+                known_since: known.map_or(now, |age| age.known_since),
+                answered_since: self
+                    .answers(connections.backend, tier)
+                    .then_some(answered_since),
+            };
+            if self.has_ended(connections, age, tier) {
+                records.lift(RecordKind::GivenUp, &connections.key(), tier);
+                has_lifted = true;
+            } else {
+                ages.insert(connections, age);
+            }
+        }
+        let expiries = ages.iter().filter_map(|(key, age)| age.expiry(key.doubt));
+        tier.mesh.timers_mut().set(Timer::Evidence, expiries.min());
+        self.ages = ages;
+        self.given_up = if has_lifted {
+            GivenUp::of(tier.records())
+        } else {
+            given_up
+        };
+    }
+
+    /// A backend without a health check answers as long as it is up.
+    fn answers(&self, backend: BackendId, tier: &TierState) -> bool {
+        match self.signs.get(&backend) {
+            Some(sign) => sign.is_answer(),
+            None => tier.backends().find(backend).is_some_and(|it| !it.down),
+        }
+    }
+
+    fn has_ended(&self, connections: Connections, age: Age, tier: &TierState) -> bool {
+        let Connections { backend, doubt, .. } = connections;
+        // Only then are the lists of backends and proxies those of the ring.
+        let is_current = self.serving.is_announced() && tier.is_synced();
+        let is_accounted_for = match doubt {
+            Doubt::Relayed(proxy) if proxy == tier.mesh.me() => age.answered_since.is_some(),
+            Doubt::Relayed(proxy) => !tier.mesh.is_listed(proxy),
+            Doubt::Reset | Doubt::Dropped | Doubt::LostProxy => false,
+        };
+        let sign = self.signs.get(&backend);
+        sign.is_some_and(|&sign| doubt.is_ended_by(sign))
+            || age.expiry(doubt).is_some_and(|end| end <= tier.now().mono)
+            || is_current && (is_accounted_for || tier.backends().find(backend).is_none())
+    }
+}
+
+impl Age {
+    fn expiry(&self, doubt: Doubt) -> Option<Mono> {
+        let since = self.answered_since.filter(|_| doubt.expires())?;
+        Some(since + PROCESS_LIFETIME)
+    }
+}
+
+fn give_up(connections: Connections, text: &str, records: &mut RecordKeeper, tier: &mut TierState) {
+    let change = RecordChange {
+        kind: RecordKind::GivenUp,
+        key: connections.key(),
+        text: Some(text.to_owned()),
+    };
+    // Without room `GivenUp` keeps all users.
+    let _ = records.change(&change, tier);
+}
+
+/// Gives up the connections of unknown users at a backend. Returns false if no evidence is required there.
+fn give_up_all_at(
+    backend: BackendId,
+    doubt: Doubt,
+    text: &str,
+    records: &mut RecordKeeper,
+    tier: &mut TierState,
+) -> bool {
+    let connections = Connections {
+        backend,
+        user: None,
+        doubt,
+    };
+    let is_required = is_required(backend, tier);
+    if is_required {
+        give_up(connections, text, records, tier);
+    }
+    is_required
+}
+
+/// Gives up the connections of unknown users at all backends, and logs `notice` if that holds up any move.
+fn give_up_everywhere(
+    doubt: Doubt,
+    text: &str,
+    notice: Notice,
+    records: &mut RecordKeeper,
+    tier: &mut TierState,
+) {
+    let mut has_effect = false;
+    for backend in Vec::from_iter(tier.backends().iter().map(|backend| backend.id)) {
+        has_effect |= give_up_all_at(backend, doubt, text, records, tier);
+    }
+    if has_effect {
+        tier.mesh.log(Event::Notice(notice));
+    }
+}

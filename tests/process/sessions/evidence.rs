@@ -1,0 +1,117 @@
+//! A user moves only on evidence that her old processes are gone. The tests play the backend's process themselves.
+
+use std::fs;
+use std::io::Write;
+use std::net::TcpStream;
+use std::os::fd::AsFd;
+
+use super::orderly_close::{
+    fail_backend, other_backend, read_to_close, resets, start_session, start_session_with,
+};
+use homing_kit::standalone::client::Client;
+use homing_kit::standalone::wait_until;
+use homing_kit::tier::Tier;
+
+const TEMPORARY: i32 = 75;
+
+fn backend_of(session: &TcpStream) -> String {
+    session.local_addr().unwrap().ip().to_string()
+}
+
+fn is_at(tier: &Tier<()>, backend: &str) -> bool {
+    tier.backend(tier.backend_of(0, "ann").unwrap()) == backend
+}
+
+#[test]
+fn a_user_stays_until_her_backend_closes_and_is_disconnected_once() {
+    let (tier, _client, mut stuck) = start_session_with(|builder| builder.proxies(3));
+    let (old, new) = (backend_of(&stuck), other_backend(&tier, &stuck));
+    let cause = "the backend has not closed the imap connection of ann";
+    let (status, _, errors) = tier.run(1, &["user", "move", "--now", "ann", &new]);
+    assert!(status == TEMPORARY && errors.contains(cause), "{errors}");
+    assert_eq!(read_to_close(&mut stuck), "");
+    stuck.write_all(b"* 1 EXISTS\r\n").expect("no reset");
+
+    let _served = Client::log_in(tier.imap(2), "ann");
+    tier.answer(0, &["backend", "health", "overrule", &old]);
+    tier.expect(&["backend", "disable", &old], TEMPORARY, cause);
+    assert!(is_at(&tier, &old));
+    assert_eq!(resets(&tier.proxies[0], "timeout"), "0.0");
+
+    drop(stuck);
+    wait_until("ann can move", || {
+        tier.run(0, &["backend", "disable", &old]).0 == 0
+    });
+    assert!(is_at(&tier, &new));
+}
+
+#[test]
+fn a_drain_says_whom_it_waits_for_and_ends_by_itself() {
+    let (tier, _client, stuck) = start_session();
+    let old = backend_of(&stuck);
+    tier.answer(0, &["backend", "drain", "--now", &old]);
+    tier.wait_status(&format!("the drain of backend {old} waits for 1 user"));
+    drop(stuck);
+    tier.answer(0, &["backend", "drain", "--now", "--wait", &old]);
+    assert!(!is_at(&tier, &old));
+}
+
+#[test]
+fn a_reset_without_bye_keeps_its_user_also_after_a_restart() {
+    for has_said_bye in [true, false] {
+        let (mut tier, mut client, mut backend) =
+            start_session_with(|builder| builder.set_path("state_path", "state"));
+        let (old, new) = (backend_of(&backend), other_backend(&tier, &backend));
+        client.send(b"b NOOP\r\n");
+        backend.peek(&mut [0]).unwrap();
+        if has_said_bye {
+            backend.write_all(b"* BYE\r\n").unwrap();
+            assert_eq!(client.line(), "* BYE");
+        }
+        homing_os::tcp::abort(backend.as_fd());
+        drop(backend);
+        assert!(client.is_cut_off());
+        tier.proxies[0].stop_and_start();
+        let command = ["user", "move", "ann", &new];
+        if !has_said_bye {
+            let cause = "a connection of ann was not closed cleanly";
+            tier.expect(&command, TEMPORARY, cause);
+            tier.answer(0, &["backend", "health", "overrule", &old]);
+        }
+        tier.answer(0, &command);
+        assert!(is_at(&tier, &new));
+    }
+}
+
+#[test]
+fn after_a_crash_a_move_says_at_once_how_long_it_must_wait() {
+    let (mut tier, _client, backend) =
+        start_session_with(|builder| builder.set_path("state_path", "state"));
+    let (old, new) = (backend_of(&backend), other_backend(&tier, &backend));
+    drop(backend);
+    // The state file has the user then.
+    tier.proxies[0].stop_and_start();
+    wait_until("the start is on disk", || {
+        let records = fs::read_to_string(tier.proxies[0].site.path("state.records")).unwrap();
+        let mut serving = records.lines().filter(|it| it.starts_with("RECORD\t6\t"));
+        serving.any(|line| line.split('\t').count() > 4)
+    });
+    tier.proxies[0].kill();
+    tier.proxies[0].start_again();
+    let command = ["user", "move", "ann", &new];
+    let said = tier.expect(&command, TEMPORARY, "The wait ends in 31 min");
+    assert!(said.contains(&format!("homing backend health overrule {old}")));
+    tier.answer(0, &["backend", "health", "overrule", &old]);
+    tier.answer(0, &command);
+    assert!(is_at(&tier, &new));
+}
+
+#[test]
+fn a_failover_pages_until_the_failed_backend_closes() {
+    let (tier, _client, stuck) = fail_backend(None);
+    let old = backend_of(&stuck);
+    tier.wait_status(&format!("1 user cannot leave backend {old}, which is down"));
+    assert!(is_at(&tier, &old));
+    drop(stuck);
+    wait_until("ann moves", || !is_at(&tier, &old));
+}

@@ -1,0 +1,549 @@
+//! A user moves only when her old processes are gone: one test for each event, each with its harmless twin, and seeds that
+//! mix them. The judge is [`World::check_processes`].
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use homing_core::UserHash;
+use homing_core::evidence::{Doubt, Obstacle};
+use homing_core::health::{Plan, Policy, Rhythm};
+use homing_core::ring::{
+    Answer, CommandError, DrainState, Input, Request, RequestError, Ticket, TierCommand,
+};
+use homing_wire::identity::BackendId;
+
+use crate::failover::Site;
+use crate::farm::Defect;
+use crate::node::backend_ip;
+use crate::options::{MS, Options, SECOND};
+use crate::report::Report;
+use crate::rng::Rng;
+use crate::size::calm_options;
+use crate::trace::say;
+use crate::upgrades::Transferred;
+use crate::world::World;
+use crate::{Outcome, finish, number, run_all};
+
+const ONE_SEED: &str = "HOMING_SIM_EVIDENCE_SEED";
+const BACKENDS: usize = 3;
+const MINUTE: u64 = 60 * SECOND;
+
+fn policy(has_fence_command: bool) -> Policy {
+    let check = Plan {
+        name: "imap".to_owned(),
+        rhythm: Rhythm {
+            interval: 2 * SECOND,
+            timeout: 2 * SECOND,
+            rise: 2,
+            fall: 3,
+            fall_share: 60,
+        },
+        port: 143,
+        protocol: "imap",
+        tag: None,
+        except_tags: BTreeSet::new(),
+        backends: BTreeSet::new(),
+        failover: true,
+    };
+    Policy {
+        checks: vec![check],
+        default_checks: Vec::new(),
+        quorum: 0,
+        floor: 0,
+        slow_start: 0,
+        relapse_wait: 0,
+        act: true,
+        has_clients: true,
+        fence_limit: has_fence_command.then_some(Duration::from_secs(10)),
+    }
+}
+
+fn world(proxies: usize, seed: u64, print: bool, change: impl FnOnce(&mut Options)) -> World {
+    let mut options = Options {
+        strict: false,
+        fencing: true,
+        has_clients: true,
+        proxied: 100,
+        users: 12,
+        backends: BACKENDS,
+        // Expiry is not simulated for users without a session.
+        expire_secs: 4 * 3600,
+        ..calm_options(proxies)
+    };
+    change(&mut options);
+    let mut world = World::of(options, (Rng::new(seed), Rng::new(!seed)), None, print);
+    world.processes.are_kept = true;
+    world.farm.accepts_any_verdict = true;
+    world
+}
+
+/// A tier in which one user has a session through the last proxy.
+struct Scene<'a> {
+    site: Site<'a>,
+    user: usize,
+    backend: BackendId,
+}
+
+impl Site<'_> {
+    fn wait(&mut self, time: u64) {
+        let end = self.world.now + time;
+        while self.world.now < end && self.world.violation.is_none() {
+            self.threads.tick(self.world);
+            self.world.follow_processes();
+        }
+    }
+
+    /// Waits for the answer to a command at the first proxy that runs.
+    fn command(&mut self, request: &Request) -> Option<Answer> {
+        let n = self.world.running_proxies().next()?;
+        let ticket = Ticket(self.world.next_ticket);
+        self.world.watched = Some((ticket, None));
+        self.world.ask(n, request);
+        for _ in 0..4 * 120 {
+            if !self.world.asked.contains_key(&ticket) {
+                break;
+            }
+            self.wait(250 * MS);
+        }
+        self.world.watched.take()?.1
+    }
+
+    fn stop_cleanly(&mut self, n: usize) {
+        self.world.close_all_connections(n);
+        self.world.take_leave(n);
+        self.world.stop(n, false);
+    }
+
+    fn switch_off(&mut self, backend: BackendId) {
+        self.world.farm.defects.insert(backend, Defect::Frozen);
+        self.world.processes.switched_off.insert(backend);
+        self.world.end_processes_at(backend, false);
+    }
+
+    fn repair(&mut self, backend: BackendId) {
+        self.world.farm.repair(backend);
+        if self.world.processes.switched_off.remove(&backend) {
+            self.world.end_sessions_at(backend);
+        }
+    }
+}
+
+impl Scene<'_> {
+    fn new(world: &mut World, has_fence_command: bool) -> Scene<'_> {
+        let mut site = Site::start(world, policy(has_fence_command));
+        site.wait(10 * SECOND);
+        let last = site.world.options.proxies - 1;
+        let user = site.world.new_user();
+        site.world.open_lasting_session(last, user);
+        site.wait(SECOND);
+        let (backend, _) = site.world.known_at(0, user).expect("a backend");
+        Scene {
+            site,
+            user,
+            backend,
+        }
+    }
+
+    fn other(&self) -> BackendId {
+        let mut all = (0..BACKENDS).map(backend_ip);
+        all.find(|&other| other != self.backend).unwrap()
+    }
+
+    /// Another user of the same backend, whose session has ended in order.
+    fn neighbour(&mut self) -> usize {
+        let world = &mut *self.site.world;
+        for _ in 0..100 {
+            let user = world.new_user();
+            let session = world.open_lasting_session(0, user);
+            world.session_ends(session);
+            if world.known_at(0, user).unwrap().0 == self.backend {
+                return user;
+            }
+        }
+        panic!("no user hashes to the backend");
+    }
+
+    fn has_left(&self, user: usize) -> bool {
+        assert_eq!(self.site.world.violation, None);
+        self.site.world.known_at(0, user).unwrap().0 != self.backend
+    }
+
+    /// The user logs in again and again, so that the judge sees where she may go.
+    fn wait(&mut self, time: u64) {
+        for _ in 0..time.div_ceil(5 * SECOND) {
+            self.site.world.peek(0, self.user);
+            self.site.wait(5 * SECOND);
+        }
+    }
+
+    fn try_move(&mut self) -> Option<Answer> {
+        let hash = UserHash(self.site.world.users[self.user].hash);
+        let command = TierCommand::Move(hash, self.other());
+        self.site.command(&Request::Command(command))
+    }
+
+    fn assert_moves_within(&mut self, time: u64) {
+        let began = self.site.world.now;
+        assert_eq!(self.try_move(), Some(Answer::Done));
+        assert!(self.site.world.now - began <= time);
+        self.wait(40 * SECOND);
+        assert!(self.has_left(self.user));
+    }
+
+    fn drain(&mut self) {
+        let rate = std::num::NonZeroU32::new(100).unwrap();
+        let drain = Request::Command(TierCommand::Drain(self.backend, rate.into()));
+        assert_eq!(self.site.command(&drain), Some(Answer::Done));
+    }
+
+    fn drain_state(&mut self) -> DrainState {
+        let process = self.site.world.nodes[0].process.as_ref().unwrap();
+        process.ring.drains()[0].state
+    }
+
+    fn overrule(&mut self) {
+        let answer = self.site.command(&Request::Overrule(self.backend));
+        assert_eq!(answer, Some(Answer::Done));
+    }
+
+    /// Whether some proxy's status says that users wait at the backend, which is down.
+    fn pages(&self) -> bool {
+        let nodes = self.site.world.nodes.iter();
+        let mut views = nodes.filter_map(|node| Some(node.process.as_ref()?.ring.view()));
+        views.any(|view| {
+            let mut held = view.held_users.iter();
+            held.any(|(held, is_down)| held.backend == self.backend && *is_down)
+        })
+    }
+}
+
+fn obstacle(answer: Option<Answer>) -> Obstacle {
+    match answer {
+        Some(Answer::Failed(RequestError::Command(CommandError::Held(held)))) => held.obstacle,
+        other => panic!("the user does not stay: {other:?}"),
+    }
+}
+
+fn doubt(answer: Option<Answer>) -> Doubt {
+    match obstacle(answer) {
+        Obstacle::GivenUp { doubt, .. } => doubt,
+        other => panic!("nothing is given up: {other:?}"),
+    }
+}
+
+#[test]
+fn a_crashed_backend_fails_over_even_if_it_is_silent_by_then() {
+    for (proxies, defect) in [(1, Defect::Stopped), (3, Defect::Frozen)] {
+        let mut world = world(proxies, 1, false, |_| {});
+        let mut scene = Scene::new(&mut world, false);
+        scene.site.world.end_sessions_at(scene.backend);
+        scene.site.world.farm.defects.insert(scene.backend, defect);
+        scene.site.wait(15 * SECOND);
+        assert!(scene.has_left(scene.user) && !scene.pages());
+    }
+}
+
+#[test]
+fn a_paused_or_cut_off_backend_keeps_only_the_users_with_connections() {
+    for (proxies, is_cut) in [(1, false), (3, false), (3, true)] {
+        let mut world = world(proxies, 1, false, |_| {});
+        let mut scene = Scene::new(&mut world, false);
+        let (neighbour, backend) = (scene.neighbour(), scene.backend);
+        let farm = &mut scene.site.world.farm;
+        if is_cut {
+            farm.cut.extend((0..proxies).map(|n| ((n, backend), 0)));
+        } else {
+            farm.defects.insert(backend, Defect::Frozen);
+        }
+        scene.wait(2 * MINUTE);
+        assert!(scene.has_left(neighbour) && !scene.has_left(scene.user) && scene.pages());
+
+        scene.site.repair(backend);
+        let served = scene.site.world.next_session;
+        scene.wait(MINUTE);
+        assert!(scene.site.world.next_session > served && !scene.pages());
+        assert_eq!(scene.site.world.violation, None);
+    }
+}
+
+#[test]
+fn the_users_of_a_dead_host_leave_after_the_fence_command_or_an_overrule() {
+    for has_fence_command in [false, true] {
+        let mut world = world(3, 1, false, |_| {});
+        let mut scene = Scene::new(&mut world, has_fence_command);
+        scene.site.switch_off(scene.backend);
+        scene.wait(MINUTE);
+        assert_eq!(scene.has_left(scene.user), has_fence_command);
+        scene.overrule();
+        scene.wait(10 * SECOND);
+        assert!(scene.has_left(scene.user) && !scene.pages());
+    }
+}
+
+/// The control: the judge can fail.
+#[test]
+fn without_fencing_a_failover_puts_a_user_beside_her_paused_process() {
+    let mut world = world(3, 1, false, |options| options.fencing = false);
+    let mut scene = Scene::new(&mut world, false);
+    let defects = &mut scene.site.world.farm.defects;
+    defects.insert(scene.backend, Defect::Frozen);
+    scene.wait(2 * MINUTE);
+    assert_eq!(world.violation.unwrap().name, "S1 processes");
+}
+
+#[test]
+fn behind_login_processes_a_refusal_is_evidence_and_silence_is_none() {
+    for (defect, leaves) in [(Defect::Stopped, true), (Defect::Frozen, false)] {
+        let mut world = world(3, 1, false, |_| {});
+        let mut scene = Scene::new(&mut world, false);
+        scene.site.world.table(1).unclosed.serves_dovecot = true;
+        scene.site.world.end_sessions_at(scene.backend);
+        scene.site.world.farm.defects.insert(scene.backend, defect);
+        scene.wait(MINUTE);
+        assert_eq!(scene.has_left(scene.user), leaves);
+    }
+}
+
+#[test]
+fn a_user_stays_while_her_connection_is_open_and_is_disconnected_once() {
+    let mut world = world(3, 1, false, |_| {});
+    let mut scene = Scene::new(&mut world, false);
+    let neighbour = scene.neighbour();
+    scene.site.world.processes.stuck.insert(scene.user);
+    assert!(matches!(
+        obstacle(scene.try_move()),
+        Obstacle::Overdue(Some(_))
+    ));
+    scene.site.wait(SECOND);
+    let session = scene.site.world.open_lasting_session(0, scene.user);
+    scene.drain();
+    scene.site.wait(2 * MINUTE);
+    assert!(scene.has_left(neighbour) && !scene.has_left(scene.user));
+    assert!(scene.site.world.sessions.contains_key(&session));
+    assert_eq!(scene.drain_state(), DrainState::Held);
+    // An overrule does not close an open connection of a backend that answers.
+    scene.overrule();
+    let flush = Request::ResetUsers {
+        backend: Some(scene.backend),
+        max: None,
+    };
+    assert!(matches!(
+        obstacle(scene.site.command(&flush)),
+        Obstacle::Overdue(_)
+    ));
+
+    scene.site.world.processes.stuck.clear();
+    scene.wait(25 * SECOND);
+    assert!(scene.has_left(scene.user));
+    assert_eq!(scene.drain_state(), DrainState::Done);
+}
+
+#[test]
+fn an_open_connection_outlasts_a_restart_of_its_proxy() {
+    let mut world = world(3, 1, false, |_| {});
+    let mut scene = Scene::new(&mut world, false);
+    scene.site.world.processes.stuck.insert(scene.user);
+    scene.site.stop_cleanly(2);
+    scene.site.world.boot(2);
+    scene.site.wait(40 * SECOND);
+    assert_eq!(doubt(scene.try_move()), Doubt::Reset);
+}
+
+#[test]
+fn after_a_lost_proxy_moves_wait_for_31_minutes_and_end_no_session() {
+    let mut world = world(3, 1, false, |_| {});
+    let mut scene = Scene::new(&mut world, false);
+    let session = scene.site.world.open_lasting_session(0, scene.user);
+    scene.site.world.stop(2, true);
+    scene.site.wait(14 * SECOND);
+    assert_eq!(doubt(scene.try_move()), Doubt::LostProxy);
+    scene.site.world.boot(2);
+    scene.site.wait(29 * MINUTE);
+    assert_eq!(doubt(scene.try_move()), Doubt::LostProxy);
+    assert!(scene.site.world.sessions.contains_key(&session));
+    scene.site.wait(2 * MINUTE + SECOND);
+    scene.assert_moves_within(2 * SECOND);
+}
+
+#[test]
+fn a_proxy_that_crashes_and_restarts_at_once_is_lost_also_alone() {
+    for proxies in [1, 2, 3] {
+        let mut world = world(proxies, 1, false, |_| {});
+        let mut scene = Scene::new(&mut world, false);
+        scene.site.threads.save(scene.site.world);
+        scene.site.world.stop(proxies - 1, false);
+        scene.site.world.boot(proxies - 1);
+        scene.site.wait(40 * SECOND);
+        assert_eq!(doubt(scene.try_move()), Doubt::LostProxy, "{proxies}");
+    }
+}
+
+#[test]
+fn a_kick_or_an_overrule_ends_the_wait_for_a_lost_proxy() {
+    for has_doveadm in [false, true] {
+        let mut world = world(3, 1, false, |_| {});
+        world.processes.has_doveadm = has_doveadm;
+        let mut scene = Scene::new(&mut world, false);
+        scene.site.world.isolate(2);
+        scene.site.wait(40 * SECOND);
+        assert!(scene.site.world.has_orphans_at(scene.backend));
+        if !has_doveadm {
+            scene.site.world.end_processes_at(scene.backend, false);
+            scene.overrule();
+        }
+        scene.assert_moves_within(2 * SECOND);
+    }
+}
+
+#[test]
+fn a_clean_stop_and_an_upgrade_are_no_loss() {
+    for (proxies, restarts) in [(1, true), (2, false), (3, false), (3, true)] {
+        let mut world = world(proxies, 1, false, |_| {});
+        let mut scene = Scene::new(&mut world, false);
+        let last = proxies - 1;
+        assert!(scene.site.world.upgrade(last, Transferred::Whole));
+        scene.site.wait(5 * SECOND);
+        scene.site.threads.save(scene.site.world);
+        scene.site.stop_cleanly(last);
+        if restarts {
+            scene.site.world.boot(last);
+        }
+        scene.site.wait(45 * SECOND);
+        scene.assert_moves_within(2 * SECOND);
+    }
+}
+
+#[test]
+fn sessions_at_login_processes_hold_up_moves_until_their_proxy_is_back_or_removed() {
+    for returns in [false, true] {
+        let mut world = world(3, 1, false, |_| {});
+        let mut scene = Scene::new(&mut world, false);
+        scene.site.world.feed(2, Input::SessionsRemain);
+        scene.site.stop_cleanly(2);
+        scene.site.wait(40 * SECOND);
+        let stopped = scene.site.world.nodes[2].id;
+        assert_eq!(doubt(scene.try_move()), Doubt::Relayed(stopped));
+        if returns {
+            scene.site.world.boot(2);
+        } else {
+            let removal = Request::Command(TierCommand::RemoveProxy(stopped));
+            assert_eq!(scene.site.command(&removal), Some(Answer::Done));
+        }
+        scene.site.wait(10 * SECOND);
+        scene.assert_moves_within(2 * SECOND);
+    }
+}
+
+impl Site<'_> {
+    fn draw_fault_or_command(&mut self) {
+        let world = &mut *self.world;
+        let backend = backend_ip(world.rng.index(BACKENDS));
+        let n = world.rng.index(world.options.proxies);
+        let user = world.rng.index(world.users.len());
+        let hash = UserHash(world.users[user].hash);
+        let is_sound = world.farm.defects.is_empty() && world.farm.cut.is_empty();
+        // The last proxy with a lease would take all knowledge of the users with it.
+        let is_whole = (0..world.options.proxies).all(|n| world.may_relay(n));
+        let may_fail = is_whole && world.options.proxies > 2;
+        let event = world.rng.below(13);
+        say!(world, "event {event}: {backend}, [{n}], user {user}");
+        match event {
+            0 if is_sound => _ = world.farm.defects.insert(backend, Defect::Frozen),
+            1 if is_sound => {
+                let all = (0..world.options.proxies).map(|n| ((n, backend), 0));
+                world.farm.cut.extend(all);
+            }
+            2 if is_sound => {
+                world.end_sessions_at(backend);
+                world.farm.defects.insert(backend, Defect::Stopped);
+            }
+            3 if is_sound => self.switch_off(backend),
+            4 => _ = world.processes.stuck.insert(user),
+            5 if may_fail => world.stop(n, true),
+            6 if may_fail => world.isolate(n),
+            7 if may_fail => self.stop_cleanly(n),
+            8 if is_whole => _ = world.upgrade(n, Transferred::Whole),
+            9 | 10 => world.ask(n, &Request::Command(TierCommand::Move(hash, backend))),
+            11 => {
+                let flush = Request::ResetUsers {
+                    backend: None,
+                    max: None,
+                };
+                world.ask(n, &flush);
+            }
+            _ => self.mend_all(),
+        }
+    }
+
+    fn mend_all(&mut self) {
+        (0..BACKENDS).for_each(|backend| self.repair(backend_ip(backend)));
+        self.world.processes.stuck.clear();
+        self.world.blocked.clear();
+        for n in 0..self.world.options.proxies {
+            if self.world.nodes[n].process.is_none() {
+                self.world.boot(n);
+            }
+        }
+    }
+
+    /// R1: once an operator has ended the old processes and said so, each user can move.
+    fn expect_free_moves(&mut self) {
+        self.mend_all();
+        self.wait(MINUTE);
+        for backend in (0..BACKENDS).map(backend_ip) {
+            self.world.end_processes_at(backend, false);
+            self.command(&Request::Overrule(backend));
+        }
+        for user in 0..3 {
+            let hash = UserHash(self.world.users[user].hash);
+            let command = Request::Command(TierCommand::Move(hash, backend_ip(user)));
+            let answer = self.command(&command);
+            if answer != Some(Answer::Done) {
+                let text = format!("user {user} does not move: {answer:?}");
+                self.world.fail("R1 evidence", text);
+            }
+        }
+        self.wait(10 * SECOND);
+    }
+}
+
+fn run(seed: u64, print: bool) -> Outcome {
+    let mut rng = Rng::new(seed ^ 0xe71d);
+    let slowest = rng.pick(&[2 * MS, 50 * MS]);
+    let mut world = world(rng.pick(&[1, 2, 3, 3, 4]), seed, print, |options| {
+        options.login_every = 2 * SECOND;
+        options.latency = (slowest / 20, slowest);
+    });
+    world.processes.has_doveadm = rng.percent(50);
+    let policy = policy(rng.percent(25));
+    let outcome = finish(seed, world, |world| {
+        let mut site = Site::start(world, policy);
+        for _ in 0..16 {
+            site.draw_fault_or_command();
+            let pause = site
+                .world
+                .rng
+                .pick(&[250 * MS, 3 * SECOND, 10 * SECOND, 40 * SECOND]);
+            site.wait(pause);
+        }
+        site.expect_free_moves();
+    });
+    Outcome {
+        variable: ONE_SEED,
+        ..outcome
+    }
+}
+
+/// As [`crate::seeds`], with HOMING_SIM_EVIDENCE_SEED for one alone.
+#[test]
+fn evidence_seeds() {
+    if std::env::var(ONE_SEED).is_ok() {
+        assert_eq!(run(number(ONE_SEED, 0), true).violation, None);
+        return;
+    }
+    let from = number("HOMING_SIM_FROM", 0);
+    let seeds = from..from + number("HOMING_SIM_SEEDS", 8);
+    let report = Report::of(|| run_all(seeds, |seed| run(seed, false)));
+    println!("{report}");
+    assert!(report.is_clean(), "{}", report.failures());
+}
