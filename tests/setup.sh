@@ -39,7 +39,7 @@ other_packages="python3 python3-venv curl debootstrap debian-archive-keyring ca-
 build-essential iproute2 debhelper lintian rpm prometheus chromium chromium-driver fonts-dejavu-core faketime \
 openssl gnutls-bin isync libsasl2-modules fetchmail getmail6 haproxy fail2ban python3-systemd systemd-journal-remote \
 swaks libnet-ssleay-perl msmtp postfix sieve-connect nginx libnginx-mod-mail procps libedit2 rsync \
-libwolfssl35 dnsmasq-base"
+libwolfssl35 dnsmasq-base fence-agents"
 # Unpacked beside the system too: its package would take the place of the clock service that the machine has.
 chrony=$cache/chrony
 # Roundcube and its PHP, which are unpacked beside the system: a webmail's packages set up a database and timers.

@@ -6,7 +6,7 @@
 //! | `backends` | a Dovecot of each version at the manual's addresses |
 //! | `delivery` | Postfix with the LMTP and quota-status listeners; the user maps |
 //! | `doveadm` | doveadm with `-S`, the admin host, and its HTTP API |
-//! | `fence_script` | the fence command for IPMI, before a mock of `ipmitool` |
+//! | `fence_script` | the fence command and its agents, before a mock of `ipmitool` |
 //! | `load_balancers` | HAProxy, and the probes of Kubernetes |
 //! | `monitoring` | Prometheus |
 //! | `renewal` | a new certificate for the backends of the production example |
@@ -18,7 +18,7 @@
 mod backends;
 mod delivery;
 mod doveadm;
-mod fence_script;
+pub mod fence_script;
 mod load_balancers;
 mod machine;
 mod monitoring;

@@ -1,4 +1,4 @@
-"""The backends' management controllers, which the manual's fence command reaches by a mock of `ipmitool`."""
+"""The backends' management controllers, which the manual's fence command reaches by a mock of `fence_ipmilan`."""
 
 import threading
 from http import HTTPStatus
@@ -9,10 +9,10 @@ from judge import Journal, Seen
 
 ADDRESS, PORT = "10.4.0.2", 623
 BOOT_SECONDS = 10
-# The fourth argument is the controller, and the last one the request.
-IPMITOOL = f"""#!/bin/sh
-for request; do :; done
-exec curl -q -fsS -m 50 -X POST "http://{ADDRESS}:{PORT}/$4/$request"
+AGENT = f"""#!/bin/sh
+eval "$(grep -E '^(ip|action)=')"
+state=$(curl -q -fsS -m 50 -X POST "http://{ADDRESS}:{PORT}/$ip/$action") || exit 1
+[ "$action/$state" != "status/Chassis Power is off" ] || exit 2
 """
 
 

@@ -88,8 +88,10 @@ class Site:
             systemctl start dovecot""")
 
     def _prepare_proxy(self, proxy: Proxy) -> None:
-        proxy.write("/usr/bin/ipmitool", controllers.IPMITOOL, 0o755)
-        proxy.write("/usr/local/sbin/fence-backend", block("docs/guides/nfs.md", "bash", "ipmitool"), 0o755)
+        proxy.write("/usr/sbin/fence_ipmilan", controllers.AGENT, 0o755)
+        proxy.write("/usr/local/sbin/fence-backend", block("docs/guides/nfs.md", "bash", "fence_ipmilan"), 0o755)
+        for host in (11, 12):
+            proxy.write(f"/etc/homing/fence/10.2.0.{host}", f"ip=10.9.0.{host}\n", 0o644)
         proxy.edit(CONFIG, "[[", block("docs/guides/nfs.md", "toml", "health_fence_command") + "[[")
         proxy.edit(CONFIG, "failover = false\n", "")
         proxy.edit(CONFIG, 'tls_ca = "/etc/homing/backend.pem"', f'tls_ca = "{CHECK_CA}"')

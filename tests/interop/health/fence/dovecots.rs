@@ -1,5 +1,6 @@
 //! A real backend fails. The log of its successor shows when users arrive there.
 
+use crate::interop::recipes::fence_script;
 use std::fs::{self, Permissions};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
@@ -140,13 +141,20 @@ fn assert_temporary_failures(tier: &Tier<Dovecot>, proxy: usize, user: &str) {
 /// Installs the script of docs/guides/nfs.md at all proxies. Its `ipmitool` notes its arguments in the file `ipmi`, and
 /// shows the state in the file `power`.
 fn install_manuals_script(site: &Site) {
-    let script = block("docs/guides/nfs.md", "bash", "ipmitool");
-    let script = script.replace("10.2.0.11", &backend_address(site, VICTIM).to_string());
+    let script = block("docs/guides/nfs.md", "bash", "fence_ipmilan");
+    let victim = backend_address(site, VICTIM).to_string();
     let work = work_dir(site);
     let dir = work.display();
+    let script = script.replace("10.2.0.11", &victim);
+    let script = script.replace("/etc/homing/fence", &dir.to_string());
+    let own = format!("ipmitool_path={dir}/ipmitool\npower_wait=0\npower_timeout=50\n");
+    fs::write(
+        work.join(victim),
+        fence_script::options("fence_ipmilan") + &own,
+    )
+    .unwrap();
     for proxy in PROXIES {
-        let text = format!("#!/bin/sh\nPATH={dir}:$PATH\n{script}");
-        write_program(&command_path(site, proxy), &text);
+        write_program(&command_path(site, proxy), &format!("#!/bin/sh\n{script}"));
     }
     let ipmitool = format!(
         "#!/bin/sh\necho \"$*\" >>{dir}/ipmi\n\
@@ -168,7 +176,7 @@ fn no_user_of_a_frozen_backend_reaches_the_successor_before_the_power_is_off() {
     wait_reason(&tier, "not fenced: the fence command runs at");
     let _waiting = PROXIES.map(|proxy| begin_login(&tier, proxy, &resident.name));
     let ipmi = || fs::read_to_string(work.join("ipmi")).unwrap_or_default();
-    // The script asks once a second. Without it the users would have moved by now.
+    // The agent asks once a second. Without it the users would have moved by now.
     wait_until("the script has asked again and again", PATIENCE, || {
         ipmi().matches("power status").count() >= 5
     });
