@@ -15,8 +15,10 @@ from parts.waiting import Void
 from proxies import Ring
 
 CONTROL = "control"
-# These run only when they are named, since they can fail whatever Homing does. benches/nfs.md has their results.
-ON_REQUEST = {"unfenced", "crash"}
+# The control of the cases without a safety setting.
+TIMEOUTS = "timeouts"
+# It runs only when it is named, since it can fail whatever Homing does. benches/nfs.md has its results.
+ON_REQUEST = {"crash"}
 # The control is judged after each round, until every mailbox is damaged.
 CONTROL_ROUND_SECONDS = 10
 CONTROL_ROUNDS = 18
@@ -50,13 +52,14 @@ class Case:
 
     event: Callable[[Tier], None]
     least_events: int
+    homing: str = manual.HOMING
     is_failover: bool = False
     has_fence_command: bool = False
     has_guests: bool = False
 
     def settings(self, fence_command: Path) -> str:
-        """What the proxies get on top of the manual's first block."""
-        settings = ""
+        """The proxies' configuration, without the listeners."""
+        settings = self.homing
         if self.has_fence_command:
             published_path = manual.value(manual.HOMING_FENCE, "health_fence_command")
             settings += manual.HOMING_FENCE.replace(published_path, str(fence_command))
@@ -74,7 +77,16 @@ CASES = {
     "upgrades": Case(Tier.upgrade, least_events=2),
     "cut": Case(Tier.cut, least_events=2, is_failover=True, has_fence_command=True),
     "frozen": Case(Tier.freeze, least_events=2, is_failover=True, has_fence_command=True),
-    "unfenced": Case(Tier.cut_without_fence, least_events=2, is_failover=True),
+    "default-moves": Case(Tier.move, least_events=8, homing=manual.HOMING_DEFAULTS),
+    "default-drains": Case(Tier.drain, least_events=4, homing=manual.HOMING_DEFAULTS),
+    "default-cut": Case(Tier.cut_for_a_while, least_events=2, homing=manual.HOMING_DEFAULTS, is_failover=True),
+    "default-frozen": Case(Tier.freeze_for_a_while, least_events=2, homing=manual.HOMING_DEFAULTS, is_failover=True),
+    TIMEOUTS: Case(
+        Tier.cut_for_a_while,
+        least_events=2,
+        homing=manual.HOMING_DEFAULTS + "director_fencing = false\n",
+        is_failover=True,
+    ),
     "crash": Case(Tier.freeze_at_any_moment, least_events=2, is_failover=True, has_fence_command=True),
     # Last, since it changes the backends' configuration.
     "shared": Case(Tier.move, least_events=4, has_guests=True),
@@ -92,9 +104,11 @@ class Outcome:
     void: str | None = None
 
     def has_passed(self) -> bool:
-        """The control must damage every mailbox, and Homing none."""
+        """The control must damage every mailbox, a failover by timeouts some, and Homing otherwise none."""
         if self.name == CONTROL:
             return all(verdict.shows_corruption() for verdict in self.verdicts)
+        if self.name == TIMEOUTS:
+            return any(verdict.shows_corruption() for verdict in self.verdicts)
         return self.void is None and not any(verdict.damage for verdict in self.verdicts)
 
 

@@ -1,4 +1,4 @@
-"""What happens to the users of a tier under load. Each event takes them to the other backend, or raises Void."""
+"""What happens to the users of a tier under load. An event that does not go as planned raises Void."""
 
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -16,6 +16,8 @@ from proxies import Ring
 
 # Seconds of load between two events. Users return well within the NFS attribute cache's time.
 DWELL = 2.0
+# Seconds for which a backend without a fence command stays down. Moves by timeouts are long over by then.
+OUTAGE = 20.0
 
 
 class Tier:
@@ -80,10 +82,13 @@ class Tier:
         self._fail_over_fenced(self._current.cut)
 
     def freeze(self) -> None:
-        """A failover from a backend that freezes while each user is in an APPEND and in IDLE.
+        """A failover from a backend that freezes while each user is in an APPEND and in IDLE."""
+        with self._sessions_in_commands():
+            self._fail_over_fenced(lambda: self._freeze_and_resume_load(self._current))
 
-        No commit is running at that moment. So Dovecot has no crash to repair, and every line of its log counts.
-        """
+    @contextmanager
+    def _sessions_in_commands(self) -> Iterator[None]:
+        """Stops the load, so that no commit is running. Dovecot has no crash to repair, and its whole log counts."""
         stop_load(self._users)
         with ExitStack() as sessions:
             try:
@@ -92,10 +97,10 @@ class Tier:
                     sessions.enter_context(Session(manual.PROXIES[1], user.name)).begin_append()
             except CLIENT_ERRORS as failure:
                 raise Void(f"a session did not get into its command: {failure}") from failure
-            self._fail_over_fenced(self._freeze_and_resume_load)
+            yield
 
-    def _freeze_and_resume_load(self) -> None:
-        self._current.freeze()
+    def _freeze_and_resume_load(self, backend: Backend) -> None:
+        backend.freeze()
         for user in self._users:
             user.start()
 
@@ -103,14 +108,25 @@ class Tier:
         """Like `freeze`, but under full load. If it interrupts a commit, Dovecot repairs the index and logs that."""
         self._fail_over_fenced(self._current.freeze)
 
-    def cut_without_fence(self) -> None:
-        """Like `cut`, but the backend runs on, and returns with its processes."""
-        failed = self._current
-        with self._arrival():
-            failed.cut()
-            self._wait_for_failure(failed)
-        failed.reconnect()
+    def cut_for_a_while(self) -> None:
+        """A cut without a fence command. The backend runs on, and returns with its processes."""
+        self._interrupt(Backend.cut, Backend.reconnect)
+
+    def freeze_for_a_while(self) -> None:
+        """Like `freeze`, but without a fence command. The processes go on where they have stopped."""
+        with self._sessions_in_commands():
+            self._interrupt(self._freeze_and_resume_load, Backend.thaw)
+
+    def _interrupt(self, fault: Callable[[Backend], None], repair: Callable[[Backend], None]) -> None:
+        """Takes the first user's backend down. Afterwards all users must work without an operator, at either one."""
+        address = self._ring.backend_of(self._users[0].name)
+        failed = self._current if self._current.address == address else self._other
+        fault(failed)
+        self._wait_for_failure(failed)
+        time.sleep(OUTAGE)
+        repair(failed)
         self._wait_for_return(failed)
+        self._wait_for_work()
 
     def _fail_over_fenced(self, fault: Callable[[], None]) -> None:
         failed = self._current

@@ -15,8 +15,8 @@ from parts.mail_clients import CLIENT_ERRORS
 READ_ATTEMPTS = 3
 PROBLEM = re.compile(r"\b(Warning|Error|Fatal|Panic): ")
 CORRUPTION = re.compile(r"[Cc]orrupted|Inconsistency|fscking")
-# Warnings that say nothing about a mailbox: of a kicked process, and of a machine that a busy host has held up.
-HARMLESS = re.compile(r"Warning: (Killed with signal 15|Time moved forwards) ")
+# Warnings that say nothing about a mailbox: of a kicked process, and of a machine that was held up or frozen.
+HARMLESS = re.compile(r"Warning: (Killed with signal 15|Time (moved|jumped) forwards) ")
 # A move of the owner has closed the connection of a guest's backend, which has no file of the mailbox open. Only
 # guests use imapc, and Dovecot logs some of these lines without the user.
 GUEST_DISCONNECTED = re.compile(r"\bimapc\b.*(Server disconnected unexpectedly|Disconnected from server)")

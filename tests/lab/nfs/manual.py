@@ -23,3 +23,5 @@ SHARING_HOMING = block("docs/guides/shared-folders.md", "toml", "login_plain_net
 NFS_SERVER = FSTAB.partition(":")[0]
 BACKENDS = value(HOMING, "backends").split()
 PROXIES = value(HOMING, "proxies").split()
+# The same site without any safety setting.
+HOMING_DEFAULTS = f'backends = "{value(HOMING, "backends")}"\nproxies = "{value(HOMING, "proxies")}"\n'

@@ -89,7 +89,7 @@ class Proxy:
 
 
 class Ring:
-    """All proxies. They start with empty state, and `settings` are added to those of the manual."""
+    """All proxies. They start with empty state. `settings` lack only the listeners."""
 
     def __init__(self, program: Path, settings: str, directory: Path) -> None:
         self._program = program
@@ -97,7 +97,7 @@ class Ring:
         password_file = directory / "doveadm-password"
         password_file.write_text(manual.value(manual.DOVECOT, "doveadm_password") + "\n")
         published_path = manual.value(manual.HOMING, "doveadm_backend_password_file")
-        whole = manual.HOMING.replace(published_path, str(password_file)) + settings
+        whole = settings.replace(published_path, str(password_file))
         self.proxies = [Proxy(program, address, whole, directory) for address in manual.PROXIES]
 
     def _run(self, *words: str) -> subprocess.CompletedProcess[str]:
@@ -132,6 +132,10 @@ class Ring:
         """Whether the ring has this backend in service."""
         rows = json.loads(self.command("status", "--json"))
         return any(row["address"] == backend and row["state"] == "up" for row in rows)
+
+    def backend_of(self, user: str) -> str:
+        """Where the ring has placed a user."""
+        return str(json.loads(self.command("status", user, "--json"))[0]["current"])
 
     def kill(self) -> None:
         for proxy in self.proxies:

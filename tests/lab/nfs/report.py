@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import astuple
 
-from cases import CONTROL, Outcome
+from cases import CONTROL, TIMEOUTS, Outcome
 
 HEADINGS = [
     "case",
@@ -50,6 +50,8 @@ def summary(outcome: Outcome) -> str:
         return "passed"
     if outcome.name == CONTROL:
         return "FAILED: a mailbox shows no corruption, so this load proves nothing about its kind of storage"
+    if outcome.name == TIMEOUTS and outcome.void is None:
+        return "FAILED: no mailbox shows corruption, so this cut proves nothing about the default settings"
     lines = [f"FAILED as void: {outcome.void}" if outcome.void else "FAILED: a mailbox is damaged"]
     for verdict in outcome.verdicts:
         lines += verdict.log_errors[:SHOWN_LOG_LINES]

@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
 """Two Dovecots on real NFS behind three proxies, judged in the mailbox: run.py [CASE]...
 
-The cases are control, moves, graceful, drains, upgrades, cut, frozen and shared. Without an argument these run. The
-cases unfenced and crash run only when they are named. benches/nfs.md describes all.
+The cases are control, moves, graceful, drains, upgrades, cut, frozen, default-moves, default-drains, default-cut,
+default-frozen, timeouts and shared. Without an argument these run. The case crash runs only when it is named.
+benches/nfs.md describes all.
 
 Needs root and `tests/setup.sh nfs`. Everything runs in namespaces of its own, for processes, mounts and the network,
 and ends with this program. The logs and mailboxes of a failed run are kept.
