@@ -72,6 +72,14 @@ def delete_proxies(options: str) -> None:
     replace_pods(PROXIES, script)
 
 
+def kill_proxies(scene: Scene) -> None:
+    """The proxies are lost. Without a doveadm port the moves of later phases would wait for 31 minutes."""
+    delete_proxies("--force --grace-period=0")
+    scene.load.wait_for_everybody()
+    for pod in pod_addresses(BACKENDS):
+        homing(f"backend health overrule {pod}.{BACKEND_DOMAIN}")
+
+
 def ring_size(pod: str) -> int:
     return len(homing("ring status", pod))
 
@@ -131,9 +139,7 @@ DISRUPTIONS = {
     "backends": Disruption(restart_backends),
     "delete": Disruption(lambda _: delete_proxies(""), may_fail_logins=True),
     # The old pods still run when their successors start, and may be killed before they have saved their users.
-    "force-delete": Disruption(
-        lambda _: delete_proxies("--force --grace-period=0"), may_fail_logins=True, may_move_users=True
-    ),
+    "force-delete": Disruption(kill_proxies, may_fail_logins=True, may_move_users=True),
     "scale-proxies": Disruption(scale_proxies),
     "scale-backends": Disruption(scale_backends, may_move_users=True),
 }
