@@ -17,6 +17,8 @@ from proxies import Ring
 CONTROL = "control"
 # The control of the cases without a safety setting.
 TIMEOUTS = "timeouts"
+# The host runs on after its NFS lease has expired and its clients have gone. Dovecot logs that, whatever Homing does.
+THAWED = "default-frozen"
 # It runs only when it is named, since it can fail whatever Homing does. benches/nfs.md has its results.
 ON_REQUEST = {"crash"}
 # The control is judged after each round, until every mailbox is damaged.
@@ -80,7 +82,7 @@ CASES = {
     "default-moves": Case(Tier.move, least_events=8, homing=manual.HOMING_DEFAULTS),
     "default-drains": Case(Tier.drain, least_events=4, homing=manual.HOMING_DEFAULTS),
     "default-cut": Case(Tier.cut_for_a_while, least_events=2, homing=manual.HOMING_DEFAULTS, is_failover=True),
-    "default-frozen": Case(Tier.freeze_for_a_while, least_events=2, homing=manual.HOMING_DEFAULTS, is_failover=True),
+    THAWED: Case(Tier.freeze_for_a_while, least_events=2, homing=manual.HOMING_DEFAULTS, is_failover=True),
     TIMEOUTS: Case(
         Tier.cut_for_a_while,
         least_events=2,
@@ -109,7 +111,11 @@ class Outcome:
             return all(verdict.shows_corruption() for verdict in self.verdicts)
         if self.name == TIMEOUTS:
             return any(verdict.shows_corruption() for verdict in self.verdicts)
-        return self.void is None and not any(verdict.damage for verdict in self.verdicts)
+        return self.void is None and not any(map(self.is_damaged, self.verdicts))
+
+    def is_damaged(self, verdict: Verdict) -> bool:
+        """Any error in Dovecot's log counts. After a thaw only those do that report corruption."""
+        return verdict.shows_corruption() if self.name == THAWED else bool(verdict.damage)
 
 
 def run_control(rig: Rig) -> Outcome:

@@ -148,7 +148,7 @@ class Tier:
 
     def _move_users(self, pace: str = "--now") -> None:
         def move(user: User) -> None:
-            self._ring.command("user", "move", pace, user.name, self._other.address)
+            self._ring.move(pace, user.name, self._other.address)
 
         with ThreadPoolExecutor() as threads:
             list(threads.map(move, self._users))

@@ -111,6 +111,17 @@ class Ring:
             raise Void(f"homing {' '.join(words)} exited with {done.returncode}: {done.stderr.strip()}")
         return done.stdout
 
+    def move(self, pace: str, user: str, backend: str) -> None:
+        """Repeats the command while the user must stay. A process can wait for a minute for an NFS 4 lock."""
+
+        def has_moved() -> bool:
+            done = self._run("user", "move", pace, user, backend)
+            if done.returncode not in (0, os.EX_TEMPFAIL):
+                raise Void(f"homing user move exited with {done.returncode}: {done.stderr.strip()}")
+            return done.returncode == 0
+
+        wait_until(f"{user} moves to {backend}", has_moved)
+
     def wait_for_start(self) -> None:
         """Returns when the ring accepts commands."""
         for proxy in self.proxies:

@@ -25,7 +25,7 @@ def rows(outcome: Outcome) -> list[list[str]]:
     """One for each mailbox."""
     found = []
     for verdict in outcome.verdicts:
-        result = "damaged" if verdict.damage else "void" if outcome.void else "intact"
+        result = "damaged" if outcome.is_damaged(verdict) else "void" if outcome.void else "intact"
         mailbox = f"{verdict.storage.mount} {verdict.storage.format}"
         cells = [outcome.name, outcome.events, mailbox, verdict.acknowledged, *astuple(verdict.damage), result]
         found.append([str(cell) for cell in cells])
