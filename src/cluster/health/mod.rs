@@ -95,7 +95,7 @@ struct Worker {
     /// The fence command, while it runs.
     fence_command: Option<Handle>,
     unfenced_users: UnfencedUsers,
-    /// What the ring was last told of the backends' processes.
+    /// The last state of the backends' processes that was sent to the ring.
     signs: Vec<(BackendId, homing_core::evidence::Sign)>,
     seed: u64,
     pub now: Mono,

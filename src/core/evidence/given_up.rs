@@ -89,11 +89,6 @@ impl GivenUp {
         self.records.iter().map(|(key, record)| (*key, record))
     }
 
-    /// The record of these connections.
-    pub fn get(&self, connections: Connections) -> Option<&Record> {
-        self.records.get(&connections)
-    }
-
     /// Whether any connection to a backend was given up.
     pub fn has_any_at(&self, backend: BackendId) -> bool {
         let first = self.from(backend, None).next();

@@ -54,7 +54,7 @@ pub(crate) struct Evidence {
     signs: BTreeMap<BackendId, Sign>,
     /// `None`: the next review is due in any case.
     reviewed: Option<Versions>,
-    /// The [`crate::records::Records::version`] up to which the proxy was told of operators' overrules.
+    /// The [`crate::records::Records::version`] up to which operators' overrules have been applied here.
     overruled_version: u64,
 }
 

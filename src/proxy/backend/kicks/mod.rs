@@ -104,7 +104,7 @@ impl BackendKicks {
 
     /// See [`homing_core::ring::BackendConnections::kick_at`].
     pub fn kick_departing(&self, user: UserHash, backend: BackendId) -> Option<Mono> {
-        let (is_new, absent_at) = self.departing.order(user, backend, clock::mono());
+        let (is_new, absent_at) = self.departing.request(user, backend, clock::mono());
         if let Some(requests) = self.requests.get().filter(|_| is_new) {
             requests.send(KickRequest::Departing(backend));
         }

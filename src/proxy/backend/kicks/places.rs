@@ -71,10 +71,11 @@ impl Places<'_> {
     /// The hashes that a name in the backend's `who` may stand for. An auth service's name is hashed as it is, and a typed
     /// one by the rules for names.
     pub fn hashes_of(&self, name: &[u8]) -> [UserHash; 2] {
-        [
-            self.hash_of(&self.mailbox_of_name(name)),
-            self.hash_of(name),
-        ]
+        self.hashes_with(&self.mailbox_of_name(name), name)
+    }
+
+    fn hashes_with(&self, mailbox: &[u8], name: &[u8]) -> [UserHash; 2] {
+        [self.hash_of(mailbox), self.hash_of(name)]
     }
 
     /// Where the user with this name in the backend's `who` lives.
@@ -83,7 +84,7 @@ impl Places<'_> {
             return ListedPlace::Undecided;
         }
         let mailbox = self.mailbox_of_name(name);
-        let hashes = self.hashes_of(name);
+        let hashes = self.hashes_with(&mailbox, name);
         let entries = hashes.map(|hash| self.entry(hash));
         let mut known = entries.iter().flatten();
         if known.clone().any(|entry| self.is_here(entry.backend())) {

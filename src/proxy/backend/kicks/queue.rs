@@ -60,7 +60,7 @@ pub(super) struct KickQueue {
     /// The leaving users, by mailbox, in lower case.
     leaving: BTreeMap<Vec<u8>, LeavingUser>,
     departing: Arc<DepartingUsers>,
-    /// The ring had orders for this backend at the end of the last round, or has given one since.
+    /// The ring had requests for this backend at the end of the last round, or has made one since.
     has_departing: bool,
     backend: BackendId,
     sweep: Option<Sweep>,
@@ -121,7 +121,7 @@ impl KickQueue {
         self.next_round = self.next_round.min(now.after(nanos(ROUND_PAUSE)));
     }
 
-    /// The ring has ordered a kick at this backend.
+    /// The ring has requested a kick at this backend.
     pub fn add_departing(&mut self, now: Mono) {
         self.has_departing = true;
         self.next_round = self.next_round.min(now.after(nanos(ROUND_PAUSE)));
@@ -282,7 +282,7 @@ impl KickQueue {
     pub fn round_ended(&mut self, now: Mono) {
         self.planned.clear();
         self.retry_pause = ROUND_PAUSE;
-        self.has_departing = self.departing.has_orders(self.backend, now);
+        self.has_departing = self.departing.has_requests(self.backend, now);
         // Only a process that has survived a kick is left, and no move waits for it.
         let is_old = |times: &KickTimes| now.since(times.first) >= nanos(KICK_INTERVAL);
         let is_patient =
@@ -298,7 +298,7 @@ impl KickQueue {
     pub fn round_failed(&mut self, error: &RoundError, places: &Places<'_>, now: Mono) {
         self.planned.clear();
         self.is_stalled = error.is_silence();
-        self.has_departing = self.departing.has_orders(self.backend, now);
+        self.has_departing = self.departing.has_requests(self.backend, now);
         let why = format!("doveadm: {error}");
         for mailbox in std::mem::take(&mut self.leaving).into_keys() {
             self.report.user_failed(&mailbox, &why);
@@ -328,10 +328,10 @@ impl KickQueue {
     }
 
     fn is_departing(&self, name: &[u8], places: &Places<'_>) -> bool {
-        let is_ordered = |user| self.departing.contains(user, self.backend, clock::mono());
+        let is_requested = |user| self.departing.contains(user, self.backend, clock::mono());
         self.has_departing
             && places.is_current()
-            && places.hashes_of(name).into_iter().any(is_ordered)
+            && places.hashes_of(name).into_iter().any(is_requested)
     }
 
     /// The leaving user whom the backend lists by this name. The rules for names do not apply to a mailbox that an auth
