@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use nix::sys::signal::{Signal, kill};
-use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
+use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
 use nix::unistd::Pid;
 
 use super::homing::end_with_us;
@@ -90,6 +90,8 @@ impl Line {
     /// Waits for one of several beginnings; which it was, and the rest.
     fn hear_one_of(&self, begins: &[&str]) -> (usize, String) {
         wait_for(begins[0], || {
+            // Asked first: a process may end right behind its last message.
+            let is_running = self.is_running();
             let mut bytes = [0; 1024];
             while let Ok(count) = self.notify.recv(&mut bytes) {
                 let text = String::from_utf8_lossy(&bytes[..count]).into_owned();
@@ -99,13 +101,15 @@ impl Line {
                     }
                 }
             }
-            assert!(self.is_running(), "ended:\n{}", self.log());
+            assert!(is_running, "ended:\n{}", self.log());
             None
         })
     }
 
     pub fn is_running(&self) -> bool {
-        match waitpid(self.main, Some(WaitPidFlag::WNOHANG)) {
+        // The exit status stays for `wait_end`.
+        let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
+        match waitid(Id::Pid(self.main), flags) {
             Ok(status) => status == WaitStatus::StillAlive,
             // The process that started it has not ended yet.
             Err(_) => kill(self.main, None).is_ok(),
@@ -246,8 +250,8 @@ impl Drop for Line {
         if self.is_running() {
             // It may just have ended.
             let _ = kill(self.main, Signal::SIGKILL);
-            let _ = waitpid(self.main, None);
         }
+        let _ = waitpid(self.main, None);
         if std::thread::panicking() {
             let log = self.log();
             let from = log.len().saturating_sub(6000);
