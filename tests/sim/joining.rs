@@ -239,11 +239,12 @@ fn joining_seeds() {
 /// Commands come a second time behind a late block. The right sends a command that the block has included. A
 /// command crosses a saved state, or the one before it. The settings of a second joining proxy come behind the block.
 /// Beside Dovecot's director: a block comes when the joining is over, a saved state meets a list without stamps, and a
-/// copy comes when its number is forgotten.
+/// copy comes when its number is forgotten. A command comes behind a later one. A saved state reaches Dovecot's director
+/// through a second joining proxy.
 #[test]
 fn commands_stay_in_rare_races() {
     for seed in [
-        201, 241, 441, 456, 557, 902, 1353, 1367, 2309, 950, 1541, 1550, 2255,
+        201, 241, 441, 456, 557, 902, 1353, 1367, 2309, 950, 1541, 1550, 2255, 76, 82, 284,
     ] {
         assert_eq!(run(seed, false).violation, None, "seed {seed}");
     }

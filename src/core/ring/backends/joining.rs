@@ -180,6 +180,16 @@ pub(super) fn has_just_followed(backend: BackendId, mesh: &Mesh) -> bool {
     })
 }
 
+/// Whether a line with an older stamp is a command that a later one has overtaken on another connection. Its sender will
+/// send the later one too, which then counts as a copy.
+pub(super) fn is_overtaken(id: ConnId, backend: BackendId, mesh: &Mesh) -> bool {
+    let now = mesh.now().mono;
+    let mut others = mesh.connections().filter(|(other, _)| *other != id);
+    !has_met_dovecot(mesh)
+        && others
+            .any(|(_, peer)| is_young(peer, now) && peer.exchange().commands.contains_key(&backend))
+}
+
 /// Whether lines on this connection may be older than commands which have come another way.
 fn may_lag(peer: &PeerConnection, now: Mono) -> bool {
     let still_joins = peer.is_joining() && !peer.exchange().has_agreed;

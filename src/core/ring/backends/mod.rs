@@ -119,6 +119,9 @@ impl BackendLines {
         if is_older && joining::rejects(id, &line, origin, tier) {
             return contradict(host.id, tier);
         }
+        if is_older && joining::is_overtaken(id, host.id, &tier.mesh) {
+            return;
+        }
         let is_later = tier.backends().later(&line) == NewerSide::Theirs;
         let merged = self.merge(&line, agreed, tier);
         if matches!(merged, Some(Merged::Unchanged | Merged::Changed { .. })) {
@@ -362,10 +365,11 @@ fn pass_on(
     }
 }
 
-/// Tells a changed backend only to the peers that are in no complete ring.
+/// Tells a changed backend only to the peers that say that they join. Dovecot's director may be in a complete ring, and
+/// would take a saved state for a command.
 fn tell_joiners(backend: BackendId, except: Option<MemberId>, tier: &mut TierState) {
     tier.announce_backend_to(backend, None, |peer| {
-        peer.is_other_than(except) && !joining::is_in_a_ring(peer)
+        peer.is_other_than(except) && peer.is_joining()
     });
     tier.sync_ring();
 }
