@@ -479,7 +479,7 @@ fn health_seeds() {
 /// passes just before a power cut. An outage follows single failures.
 #[test]
 fn the_tier_recovers_from_rare_races() {
-    for seed in [813, 2106, 9390, 9907, 9944, 662, 387] {
+    for seed in [813, 2106, 9390, 9907, 9944, 662, 387, 84] {
         assert_eq!(run(seed, None, false).violation, None, "seed {seed}");
     }
 }

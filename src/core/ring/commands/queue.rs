@@ -39,6 +39,8 @@ struct QueuedCommand {
 struct PendingAnswer {
     ticket: Ticket,
     until: Mono,
+    /// The backend and the weight that an operator has set.
+    weight: Option<(BackendId, u32)>,
 }
 
 /// Operators' commands that wait to be applied or answered. Each queue is first in, first out.
@@ -164,11 +166,27 @@ impl CommandQueue {
     }
 
     /// A command has run. Its answer waits until the others agree to what it has changed.
-    pub fn defer_answer(&mut self, ticket: Ticket, now: Mono) {
+    pub fn defer_answer(&mut self, ticket: Ticket, request: &Request, now: Mono) {
         self.pending.push_back(PendingAnswer {
             ticket,
             until: now + SYNC_LIMIT,
+            weight: new_weight(request).filter(|_| ticket.asker() != Asker::Health),
         });
+    }
+
+    /// Takes the commands whose weight has lost against a change at another proxy. Of two changes that cross, the
+    /// lower weight stays, even if the other one only took the backend up or down.
+    pub fn take_crossed(&mut self, tier: &TierState) -> Vec<(Ticket, BackendId)> {
+        let mut crossed = Vec::new();
+        self.pending.retain(|answer| {
+            let lost = answer.weight.filter(|&(backend, weight)| {
+                let known = tier.backends().find(backend);
+                known.is_some_and(|known| known.weight != weight)
+            });
+            crossed.extend(lost.map(|(backend, _)| (answer.ticket, backend)));
+            lost.is_none()
+        });
+        crossed
     }
 
     /// Takes all commands whose answers wait.
@@ -182,6 +200,21 @@ impl CommandQueue {
         let pending = self.pending.partition_point(|answer| answer.until <= now);
         let waiting = self.waiting.drain(..waiting).map(|command| command.ticket);
         waiting.chain(self.pending.drain(..pending).map(|answer| answer.ticket))
+    }
+}
+
+/// The backend and the weight that a request sets.
+fn new_weight(request: &Request) -> Option<(BackendId, u32)> {
+    match *request {
+        Request::Command(
+            TierCommand::SetBackend {
+                backend, weight, ..
+            }
+            | TierCommand::UpdateBackend {
+                backend, weight, ..
+            },
+        ) => Some((backend, weight?)),
+        _ => None,
     }
 }
 

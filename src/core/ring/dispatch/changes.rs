@@ -1,7 +1,7 @@
 //! What follows for all parts when the mesh changes, the ring is synced, or a roll call is home.
 
 use crate::ring::Ring;
-use crate::ring::driver::Table;
+use crate::ring::driver::{CommandError, Table};
 use crate::ring::evidence::Serving;
 use crate::ring::mesh::MeshEvent;
 use homing_wire::ring::RollCall;
@@ -43,6 +43,10 @@ impl Ring {
         let was_handshaked = tier.is_handshaked();
         tier.complete_round();
         self.backend_lines.ring_synced();
+        for (ticket, backend) in self.queue.take_crossed(tier) {
+            let error = CommandError::Updating(backend).into();
+            self.replies.send(ticket, Err(error), &mut tier.mesh);
+        }
         for ticket in self.queue.take_pending() {
             self.replies.send(ticket, Ok(()), &mut tier.mesh);
         }
