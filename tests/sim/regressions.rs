@@ -88,6 +88,11 @@ fn users_of_a_dead_backend_waited_for_the_votes_on_a_full_one() {
 }
 
 #[test]
+fn the_lease_of_a_removed_proxy_was_forgotten_with_the_goodbye_of_its_witness() {
+    assert_eq!(crate::rules::run(704, None, false).violation, None);
+}
+
+#[test]
 fn a_late_weight_that_changed_nothing_undid_the_next_one() {
     let mut world = calm(4);
     let backend = backend_ip(0);

@@ -234,6 +234,7 @@ impl Ring {
         if let Some(sender) = self.tier.mesh.member_at(id)
             && self.tier.goodbye_received(sender, next_call)
         {
+            self.roll_calls.grants_mut().inherit_listed();
             self.await_retransmissions(sender);
             self.end_lease_of(sender);
         }

@@ -19,6 +19,8 @@ pub(crate) struct Grants {
     by_proxy: BTreeMap<Fingerprint, Grant>,
     /// Until then leases may last that the process before this one has granted.
     incomplete_until: Mono,
+    /// The leases that our last roll call has listed, whoever has granted them.
+    listed: Vec<(Fingerprint, Grant)>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -32,6 +34,22 @@ struct Grant {
 }
 
 impl Grant {
+    /// The latest grant that another proxy may mean by a remark.
+    fn of_remark(remark: Option<Remark>, now: Mono) -> Grant {
+        match remark {
+            Some(Remark::Idle(seconds)) => Grant {
+                last: now - Duration::from_secs(seconds.into()),
+                last_ending: None,
+                is_presumed: false,
+            },
+            _ => Grant {
+                last: now,
+                last_ending: Some(now),
+                is_presumed: false,
+            },
+        }
+    }
+
     fn remark(self, now: Mono) -> Remark {
         if self.is_presumed {
             return Remark::Presumed;
@@ -177,6 +195,23 @@ impl Grants {
         };
         let grant = self.by_proxy.entry(fingerprint(proxy)).or_insert(ended);
         grant.last = grant.last.max(ended.last);
+    }
+
+    /// Notes the leases in a roll call of ours that is home.
+    pub fn note_listed(&mut self, call: &RollCall, now: Mono) {
+        let entries = call.proxies.iter();
+        let leased = entries.filter(|entry| entry.attendance == Attendance::Leased);
+        let listed = leased.map(|entry| (entry.proxy, Grant::of_remark(entry.remark, now)));
+        self.listed = listed.collect();
+    }
+
+    /// The other proxy of two has stopped, so this one is a majority. It takes over the leases that only the other one
+    /// may have known, such as that of a third proxy which was just removed.
+    pub fn inherit_listed(&mut self) {
+        for (proxy, listed) in std::mem::take(&mut self.listed) {
+            let grant = self.by_proxy.entry(proxy).or_insert(listed);
+            grant.last = grant.last.max(listed.last);
+        }
     }
 
     /// Enters this proxy in a roll call as `own`, and the holders of its grants that the line has not passed.

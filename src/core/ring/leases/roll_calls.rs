@@ -253,6 +253,7 @@ impl RollCalls {
         }
         self.sign(&mut call, ending, votes, tier);
         detour::drop_presumed_leases(&mut call);
+        self.grants.note_listed(&call, tier.now().mono);
         Some(RollOutcome {
             serial: question.serial,
             sent: question.sent,
