@@ -85,8 +85,16 @@ pub(crate) fn disable(common: &AdminOptions, target: &Target<'_>) -> Done {
     };
     match client.run(&request)? {
         Ok(flushes) => {
+            let is_unfinished = flushes.iter().any(|it| it.ended.reply != Response::OK);
             let targets = request.backends.into_iter().map(Some);
-            print(common, &mut client, targets.zip(flushes).collect())
+            let outcome = print(common, &mut client, targets.zip(flushes).collect())?;
+            if is_unfinished {
+                eprintln!(
+                    "The backend stays down. Repeat the command to move its remaining users, or undo it with \
+                     `homing backend enable`"
+                );
+            }
+            Ok(outcome)
         }
         Err(replies) => {
             let replies = replies.into_iter().map(Ok);

@@ -289,6 +289,12 @@ pub(crate) fn move_user(
             "{user} is already being moved: wait a while for that to be finished"
         )));
     }
+    if let Response::Text(refusal) = &moved.ended.reply {
+        let refusal = output::safe(refusal);
+        return Err(Failure::temporary(format!(
+            "{user} was not moved to {backend}: {refusal}"
+        )));
+    }
     judge(backend, &moved.ended.reply, Code::NotFound)?;
     warn_if_down(&moved);
     sessions::name_mailboxes(&moved.user, &moved.mailboxes, "which has not moved");
