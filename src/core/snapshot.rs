@@ -111,6 +111,8 @@ pub struct Snapshot {
     pub locators: Locators,
     /// The hash ring of each tag.
     pub rings: Arc<[HashRing]>,
+    /// The hash rings with the failed backends at which a lost proxy may have placed users. Empty as a rule.
+    pub rings_before_loss: Arc<[HashRing]>,
     /// Tags by name; without the empty one.
     pub tags: Arc<TagIds>,
     /// Backends that were removed, and when.
@@ -221,6 +223,15 @@ impl Snapshot {
     pub(crate) fn half_doubts(&self, known: Option<&Entry>, key: UserKey) -> bool {
         let half = self.half.as_ref();
         half.is_some_and(|half| half.doubts(known, key, self))
+    }
+
+    /// Whether a lost proxy may have placed this unknown user at a backend that has failed since. Her processes may
+    /// still run there.
+    #[inline]
+    pub(crate) fn may_have_lost_place(&self, key: UserKey) -> bool {
+        let ring = self.rings_before_loss.get(usize::from(key.tag.0));
+        let backend = ring.and_then(|ring| self.backend(ring.lookup(key.hash)?));
+        backend.is_some_and(|backend| backend.shown.down)
     }
 
     /// Whether `slot` names a backend.

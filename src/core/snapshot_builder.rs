@@ -58,6 +58,8 @@ pub struct SnapshotBuilder {
     flushing: Arc<[BackendId]>,
     /// Backends whose users some proxy moves on request.
     evacuating: BTreeSet<BackendId>,
+    /// Backends that are down, and whose share of the new users waits.
+    holding_new_users: BTreeSet<BackendId>,
     /// Backends that are being drained.
     drains: Arc<[Drain]>,
     records: Arc<Records>,
@@ -88,6 +90,7 @@ pub struct SnapshotBuilder {
 struct Shown {
     backends: Arc<[Option<BackendView>]>,
     rings: Arc<[HashRing]>,
+    rings_before_loss: Arc<[HashRing]>,
     tags: Arc<TagIds>,
     gone: Arc<[(BackendId, Wall)]>,
 }
@@ -117,6 +120,7 @@ impl SnapshotBuilder {
             generation: 0,
             flushing: Arc::default(),
             evacuating: BTreeSet::new(),
+            holding_new_users: BTreeSet::new(),
             drains: Arc::default(),
             records: Arc::default(),
             home_records: Arc::default(),
@@ -190,6 +194,16 @@ impl SnapshotBuilder {
             self.shown = None;
         }
         is_change
+    }
+
+    /// Sets the backends of [`Snapshot::rings_before_loss`]. Returns whether that is a change.
+    pub(super) fn set_holding_new_users(&mut self, backends: BTreeSet<BackendId>) -> bool {
+        let is_new = self.holding_new_users != backends;
+        if is_new {
+            self.holding_new_users = backends;
+            self.shown = None;
+        }
+        is_new
     }
 
     /// Suspended users, and tags that have failed over.
@@ -403,6 +417,7 @@ impl SnapshotBuilder {
             backends: shown.backends,
             locators: self.locators.clone(),
             rings: shown.rings,
+            rings_before_loss: shown.rings_before_loss,
             tags: shown.tags,
             gone: shown.gone,
             flushing: Arc::clone(&self.flushing),
@@ -439,8 +454,28 @@ impl SnapshotBuilder {
         Arc::clone(&self.rings)
     }
 
+    /// See [`Snapshot::rings_before_loss`]. Call it behind [`SnapshotBuilder::rings`].
+    fn rings_before_loss(&self) -> Arc<[HashRing]> {
+        if self.holding_new_users.is_empty() {
+            return Arc::default();
+        }
+        let counts = |backend: &&Backend| {
+            (!backend.down || self.holding_new_users.contains(&backend.id))
+                && PairRole::serves(self.role(backend))
+        };
+        let tags = self.rings.iter().zip(&self.usable).zip(0..=u16::MAX);
+        let rings = tags.map(|((ring, usable), tag)| {
+            let backends = self.backends.iter().filter(|it| it.tag == TagId(tag));
+            let before_loss = backends.filter(counts);
+            let before_loss = before_loss.map(|it| (it.id, it.weight, it.slot));
+            ring.changed(usable, &Vec::from_iter(before_loss))
+        });
+        rings.collect()
+    }
+
     fn show(&mut self) -> Shown {
         let rings = self.rings();
+        let rings_before_loss = self.rings_before_loss();
         let slots = self
             .backends
             .iter()
@@ -480,6 +515,7 @@ impl SnapshotBuilder {
         let names = names.map(|tag| self.backends.tag_name(TagId(tag)));
         let tags = tag_ids(names, self.config.hasher.clone());
         Shown {
+            rings_before_loss,
             backends: views.into(),
             rings,
             tags: Arc::new(tags),

@@ -14,7 +14,9 @@ use super::descriptors;
 use crate::clock;
 use crate::io::{send_queue, wait};
 use homing_wire::time::Mono;
-use homing_wire::upgrade::{Fault, HEAD, Head, Kind, MAX_DESCRIPTORS, check_hello, hello};
+use homing_wire::upgrade::{
+    Fault, Features, HEAD, Head, Kind, MAX_DESCRIPTORS, check_hello, hello,
+};
 
 /// Pause while the kernel has too many of our descriptors on their way to the other process.
 const CROWDED_PAUSE: u64 = 1_000_000;
@@ -112,7 +114,7 @@ impl Channel {
     ///
     /// # Errors
     /// It is none of us, of another version, or too old.
-    pub fn expect_hello(&mut self) -> Result<(), ChannelError> {
+    pub fn expect_hello(&mut self) -> Result<Features, ChannelError> {
         let hello = self.expect(Kind::Hello)?;
         Ok(check_hello(&hello.payload)?)
     }

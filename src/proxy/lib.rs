@@ -396,6 +396,11 @@ impl MailThreads {
         now >= until && !(spares_deliveries && has_deliveries())
     }
 
+    /// Whether a backend has not closed a connection whose session has ended, and the ring has no record of it.
+    pub fn has_unclosed_connections(&self) -> bool {
+        !self.link.proxy.unclosed.is_empty()
+    }
+
     /// Whether nobody is logged in.
     pub fn is_idle(&self) -> bool {
         self.link.registry.sessions.is_empty()

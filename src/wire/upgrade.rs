@@ -29,6 +29,8 @@ const MAGIC: &[u8; 16] = b"HOMING TAKEOVER\n";
 /// The byte behind the version in a hello. Each bit stands for frames that came later than [`VERSION`], and 1.4.0 is
 /// the first release with all six. Further bits are ignored.
 const FEATURES: u8 = 0b11_1111;
+/// The bit of a process that reads [`Kind::GivenUp`]. Release 1.4.0 lacks it.
+const READS_GIVEN_UP: u8 = 0b100_0000;
 
 /// What a frame is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,6 +95,9 @@ pub enum Kind {
     /// Old, before their [`Kind::Sessions`]: the numbers and typed login names of those whose auth service has replaced
     /// the name.
     TypedNames,
+    /// Old, before the first [`Kind::Sessions`], and before the [`Kind::Ended`] of their sessions:
+    /// [`UnseenClose`]s. The first frame may be empty. It promises an [`Kind::Ended`] for each session.
+    GivenUp,
 }
 
 /// The released name of the kind, as the log shows it.
@@ -105,7 +110,7 @@ impl fmt::Display for Kind {
     }
 }
 
-const KINDS: [Kind; 27] = [
+const KINDS: [Kind; 28] = [
     Kind::Hello,
     Kind::Offer,
     Kind::Willing,
@@ -133,6 +138,7 @@ const KINDS: [Kind; 27] = [
     Kind::MailboxAnswer,
     Kind::EndGracefully,
     Kind::TypedNames,
+    Kind::GivenUp,
 ];
 
 /// The first bytes of a frame.
@@ -201,7 +207,26 @@ impl Head {
 
 /// The payload of a hello.
 pub fn hello() -> Vec<u8> {
-    [&MAGIC[..], &VERSION.to_le_bytes(), &[FEATURES]].concat()
+    let features = [FEATURES | READS_GIVEN_UP];
+    [&MAGIC[..], &VERSION.to_le_bytes(), &features].concat()
+}
+
+/// The frames that the sender of a hello reads, beyond those of the last release.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Features {
+    /// The process reads [`Kind::GivenUp`].
+    pub reads_given_up: bool,
+}
+
+/// Connections to a backend whose close the old process has not seen.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnseenClose {
+    /// The backend.
+    pub backend: BackendId,
+    /// The user's hash and name. `None`: any user may have had one.
+    pub user: Option<(u32, Vec<u8>)>,
+    /// The backend has begun the close.
+    pub is_dropped: bool,
 }
 
 /// Until when a proxy may relay.
@@ -217,10 +242,12 @@ pub struct Permit {
 ///
 /// # Errors
 /// [`Fault::TooOld`], and those of [`check_version`].
-pub fn check_hello(payload: &[u8]) -> Result<(), Fault> {
+pub fn check_hello(payload: &[u8]) -> Result<Features, Fault> {
     check_version(payload)?;
     match payload.get(MAGIC.len() + size_of_val(&VERSION)) {
-        Some(features) if features & FEATURES == FEATURES => Ok(()),
+        Some(features) if features & FEATURES == FEATURES => Ok(Features {
+            reads_given_up: features & READS_GIVEN_UP != 0,
+        }),
         _ => Err(Fault::TooOld),
     }
 }
@@ -499,7 +526,7 @@ mod tests {
         let [a, b, c, d] = (MAX_PAYLOAD as u32 + 1).to_le_bytes();
         for bad in [
             [20, 0, 0, 0, 0, 0, 0, 0],
-            [29, 0, 0, 0, 0, 0, 0, 0],
+            [30, 0, 0, 0, 0, 0, 0, 0],
             [5, 0, 1, 0, 0, 0, 0, 0],
             [5, 251, 0, 0, 0, 0, 0, 0],
             [5, 0, 0, 0, a, b, c, d],
@@ -510,7 +537,7 @@ mod tests {
 
     #[test]
     fn another_version_is_named() {
-        assert_eq!(check_hello(&hello()), Ok(()));
+        assert!(check_hello(&hello()).unwrap().reads_given_up);
         let mut newer = hello();
         newer[16] = 9;
         // Later versions may say more.
@@ -530,8 +557,9 @@ mod tests {
     #[test]
     fn a_hello_needs_the_features_of_1_4_0() {
         let with = |features: &[u8]| [b"HOMING TAKEOVER\n\x01\0\0\0", features].concat();
-        assert_eq!(hello(), with(&[0x3f]));
-        assert_eq!(check_hello(&with(&[0xff])), Ok(()));
+        assert_eq!(hello(), with(&[0x7f]));
+        assert!(check_hello(&with(&[0xff])).is_ok());
+        assert_eq!(check_hello(&with(&[FEATURES])), Ok(Features::default()));
         let lacking = (0..6).map(|bit| with(&[!(1 << bit)]));
         for old in lacking.chain([with(&[])]) {
             assert_eq!(check_hello(&old), Err(Fault::TooOld), "{old:?}");

@@ -160,6 +160,7 @@ names! {
     Vec<FlushPace>: "paced flushes",
     RingKnowledge: "ring",
     PartnerKnowledge: "partner",
+    LateRecords: "given up",
     StoredHorizon: "horizon",
     Vec<crate::ring::RulesLine>: "placement rules",
     Vec<StoredEvent>: "events",
@@ -398,7 +399,14 @@ pub struct RingKnowledge {
     /// This goes in a section of its own. `None`: fencing was off.
     #[serde(skip)]
     pub partner: Option<PartnerKnowledge>,
+    /// This goes in a section of its own.
+    #[serde(skip)]
+    pub given_up: LateRecords,
 }
+
+/// The records of given-up connections that are not in the file. Some may be later than the section `records`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LateRecords(pub Vec<crate::ring::RecordLine>);
 
 /// What a fenced proxy knew of the other one of two.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -685,6 +693,7 @@ mod tests {
         assert_in_frame(GOLDEN_LATE, &vec![command]);
         let knowledge = RingKnowledge {
             partner: None,
+            given_up: LateRecords::default(),
             me: proxy(1),
             proxies: vec![proxy(1), proxy(2)],
             unreachable: vec![proxy(2)],

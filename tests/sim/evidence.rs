@@ -379,6 +379,38 @@ fn a_proxy_that_crashes_and_restarts_at_once_is_lost_also_alone() {
 }
 
 #[test]
+fn new_users_wait_with_the_known_ones_at_a_backend_that_failed_with_a_proxy() {
+    for is_proxy_lost in [true, false] {
+        let mut world = world(3, 1, false, |_| {});
+        let mut scene = Scene::new(&mut world, false);
+        let backend = scene.backend;
+        let world = &mut *scene.site.world;
+        let newcomers = Vec::from_iter((0..30).map(|_| world.new_user()));
+        let places = |world: &World| {
+            let hash = |&user: &usize| UserHash(world.users[user].hash);
+            let hashes = newcomers.iter().map(hash);
+            Vec::from_iter(hashes.map(|hash| world.login_goes_to(0, hash)))
+        };
+        let before = places(world);
+        assert!(before.contains(&Some(backend)));
+        if is_proxy_lost {
+            world.isolate(2);
+        }
+        world.farm.defects.insert(backend, Defect::Frozen);
+        scene.wait(MINUTE);
+        for (before, after) in before.into_iter().zip(places(scene.site.world)) {
+            assert_eq!(after.is_none(), is_proxy_lost && before == Some(backend));
+        }
+        assert!(scene.pages());
+
+        scene.site.switch_off(backend);
+        scene.overrule();
+        scene.site.wait(SECOND);
+        assert!(!places(scene.site.world).contains(&None));
+    }
+}
+
+#[test]
 fn a_kick_or_an_overrule_ends_the_wait_for_a_lost_proxy() {
     for has_doveadm in [false, true] {
         let mut world = world(3, 1, false, |_| {});
@@ -531,6 +563,14 @@ fn run(seed: u64, print: bool) -> Outcome {
     Outcome {
         variable: ONE_SEED,
         ..outcome
+    }
+}
+
+/// A lost proxy has placed a user. A connection becomes overdue while an upgrade is under way.
+#[test]
+fn no_user_moves_beside_her_process_in_rare_races() {
+    for seed in [110, 289, 512, 753] {
+        assert_eq!(run(seed, false).violation, None, "seed {seed}");
     }
 }
 

@@ -73,6 +73,29 @@ fn given_up(user: UserHash, backend: BackendId) -> GivenUpConnection {
     }
 }
 
+/// What the old process of an upgrade tells the new one of its connections.
+pub struct HandedOver {
+    sessions: Vec<Connection>,
+    given_up: Vec<GivenUpConnection>,
+}
+
+impl SimTable {
+    pub fn hand_over(&mut self) -> HandedOver {
+        let connections = self.registry.connections.values().copied();
+        HandedOver {
+            sessions: connections.filter(|it| it.session.is_some()).collect(),
+            given_up: self.take_given_up(true),
+        }
+    }
+
+    pub fn take_over(&mut self, connections: HandedOver) {
+        self.unclosed.given_up = connections.given_up;
+        for session in connections.sessions {
+            self.registry.enter(session).expect("no gate is closed");
+        }
+    }
+}
+
 impl BackendConnections for SimTable {
     fn clientele(&self) -> Clientele {
         if self.unclosed.serves_dovecot {

@@ -79,15 +79,15 @@ impl World {
             return false;
         }
         say!(self, "[{n}] is upgraded: {transferred:?}");
-        // Its commands are set aside for as long as the upgrade waits.
-        for asked in self.asked.values_mut().filter(|asked| asked.at == old) {
-            asked.since = self.now + MOVES_LIMIT;
-        }
         self.feed(n, Input::Upgrading(true));
         self.feed(n, Input::Hurry);
         let limit = self.now + MOVES_LIMIT;
         self.pass(5 * STEP);
         while self.violation.is_none() && is_there(self) {
+            // Its commands are set aside for as long as the upgrade waits, also those that come meanwhile.
+            for asked in self.asked.values_mut().filter(|asked| asked.at == old) {
+                asked.since = limit;
+            }
             if stands_still(self) || self.is_ending_sessions(n) && self.now < limit {
                 self.pass(STEP);
             } else if self.is_ending_sessions(n) {
@@ -135,6 +135,7 @@ impl World {
             _ => (now + FIRST_LEASE, self.now + nanos(FIRST_LEASE)),
         };
         let deliveries = old.table.deliveries.take();
+        let connections = self.processes.are_kept.then(|| old.table.hand_over());
         let votes = old.ring.saved_votes();
         let rules = old.ring.rules_lines();
         let mut knowledge = old.ring.save_for_upgrade();
@@ -146,6 +147,9 @@ impl World {
         let tickets = Vec::from_iter(commands.iter().map(|command| Ticket(command.ticket)));
         self.boot_with(n, |new| {
             new.table.deliveries = deliveries;
+            if let Some(connections) = connections {
+                new.table.take_over(connections);
+            }
             new.ring.recall_drains(&drains);
             new.ring.restore_records(&records, &mut new.table);
             if let Some(votes) = votes {
@@ -168,10 +172,11 @@ impl World {
             asked.since = self.now;
         }
         self.feed(n, Input::Upgrading(false));
+        self.wake_mail_threads(n);
     }
 
     /// Where a proxy would send this user's login now. `None`: the login waits, or is refused.
-    fn login_goes_to(&self, n: usize, hash: UserHash) -> Option<BackendId> {
+    pub fn login_goes_to(&self, n: usize, hash: UserHash) -> Option<BackendId> {
         let node = &self.nodes[n];
         let table = &node.process.as_ref()?.table;
         let key = Process::key(&table.snapshot, hash.0, 0)?;

@@ -115,6 +115,9 @@ impl Transfer for RingThread {
                     if let Some(partner) = &knowledge.partner {
                         writer.write(partner);
                     }
+                    if !knowledge.given_up.0.is_empty() {
+                        writer.write(&knowledge.given_up);
+                    }
                 }
                 None => return,
             }
@@ -129,6 +132,11 @@ impl Transfer for RingThread {
             || section.read_with(|partner| {
                 if let Some(knowledge) = &mut restored.knowledge {
                     knowledge.partner = Some(partner);
+                }
+            })
+            || section.read_with(|given_up| {
+                if let Some(knowledge) = &mut restored.knowledge {
+                    knowledge.given_up = given_up;
                 }
             })
             || section.read_with(|votes| restored.votes = Some(votes))

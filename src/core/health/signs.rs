@@ -37,7 +37,8 @@ impl Health {
                 _ if watches().any(|watch| watch.is_out() && !refuses(watch)) => Sign::Silent,
                 _ => answer,
             };
-            Some((id, sign))
+            let has_result = |watch: &Watch| watch.last_passed.or(watch.failing).is_some();
+            (!sign.is_answer() || watches().any(has_result)).then_some((id, sign))
         });
         signs.collect()
     }

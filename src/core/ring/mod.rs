@@ -389,9 +389,6 @@ impl Ring {
             Input::Upgrading(is_upgrading) => {
                 self.interrupted
                     .set_upgrading(is_upgrading, tier.now().mono);
-                // Overdue connections stay with this process, whose ring is about to end.
-                self.evidence
-                    .record_given_up(is_upgrading, &mut self.records, tier, table);
             }
             Input::Hurry => self.hurry(),
             Input::Leave => {
@@ -399,7 +396,9 @@ impl Ring {
                 if let Some(rules) = &mut self.rules {
                     rules.stop(tier);
                 }
-                if !self.has_successor {
+                if self.has_successor {
+                    self.evidence.hand_over();
+                } else {
                     self.evidence.stop(&mut self.records, tier, table);
                 }
                 // Without fencing this proxy may start alone, so the other one must not count on its absence.

@@ -21,8 +21,8 @@ use crate::{Mono, UserHash, Wall, bans};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{MemberId, RecordLine};
 use homing_wire::upgrade_state::{
-    FlushPace, GracefulAction, PartnerKnowledge, RawSection, RingKnowledge, SectionWriter,
-    StoredBan, StoredHorizon, StoredLocator, Transfer, WaitingCommand,
+    FlushPace, GracefulAction, LateRecords, PartnerKnowledge, RawSection, RingKnowledge,
+    SectionWriter, StoredBan, StoredHorizon, StoredLocator, Transfer, WaitingCommand,
 };
 
 /// A resumed move may wait at least this long, so that a lost question can be repeated.
@@ -165,6 +165,7 @@ impl Ring {
         let partner = tier.save_partner(moves.held() > 0);
         // The next process has got `Ring::rules_lines`. The others must not hear that this proxy stops.
         *rules = None;
+        let given_up = LateRecords(tier.records().unsaved_lines(RecordKind::GivenUp).collect());
         let mesh = &mut tier.mesh;
         replies.fail_all(queue.take_pending(), RequestError::TimedOut, mesh);
         replies.fail_all(ballots.give_up(), CommandError::VotersUndecided, mesh);
@@ -184,6 +185,7 @@ impl Ring {
             leftovers_until: tier.leases().leftovers_until().0,
             has_tasks: task_waits.is_needed(),
             partner,
+            given_up,
         }
     }
 
@@ -251,6 +253,9 @@ impl Ring {
         let Some(knowledge) = self.restored.take() else {
             return self.roll_calls.presume_leases(&self.tier.mesh);
         };
+        for line in &knowledge.given_up.0 {
+            self.records.take(line, None, &mut self.tier);
+        }
         if knowledge.has_tasks {
             self.task_waits.set_needed();
         }

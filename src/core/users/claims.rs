@@ -47,7 +47,8 @@ fn doubt(known: Option<&Entry>, key: UserKey, snapshot: &Snapshot) -> Option<Del
         Some(_) => None,
         None if !snapshot.handshaked => Some(DelayReason::NotHandshaked),
         // Another proxy may have placed the user by other backends.
-        None => (!snapshot.synced).then_some(DelayReason::NotSynced),
+        None if !snapshot.synced => Some(DelayReason::NotSynced),
+        None => (snapshot.may_have_lost_place(key)).then_some(DelayReason::Killing),
     }
 }
 

@@ -188,7 +188,7 @@ impl Shard {
         let Some(backend) = snapshot.choose(key) else {
             return Login::wait(DelayReason::NoBackend);
         };
-        if snapshot.is_switching(backend) {
+        if snapshot.is_switching(backend) || snapshot.may_have_lost_place(key) {
             return Login::wait(DelayReason::Killing);
         }
         if let Err(refusal) = admit() {

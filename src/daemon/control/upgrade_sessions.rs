@@ -38,17 +38,17 @@ impl Shared {
         self.health.leave();
         self.leave_ring_to(next, successor.admin);
         let mut transfer = self.mail.transfer(self.lookups.user_table());
-        let served = match (moves, clients) {
-            (true, _) => self.move_or_fall_back(next, &mut transfer, how, source),
-            (false, Some(_)) => {
-                next.gone(Follows::Sessions);
-                self.see_clients_off(next, &mut transfer, SessionTransfer::begin);
-                Ok(())
-            }
-            (false, None) => {
-                next.gone(Follows::Nothing);
-                Ok(())
-            }
+        let served = if moves {
+            self.move_or_fall_back(next, &mut transfer, how, source)
+        } else if clients.is_some() || self.mail.has_unclosed_connections() {
+            next.gone(Follows::Sessions);
+            self.see_clients_off(next, &mut transfer, |transfer, channel| {
+                transfer.begin(channel, next.features())
+            });
+            Ok(())
+        } else {
+            next.gone(Follows::Nothing);
+            Ok(())
         };
         self.mail.leave();
         self.http.leave();
@@ -135,7 +135,7 @@ impl Shared {
         &self,
         next: &NewProcess,
         transfer: &mut SessionTransfer,
-        first: fn(&mut SessionTransfer, &mut Channel) -> Result<(), ChannelError>,
+        first: impl FnOnce(&mut SessionTransfer, &mut Channel) -> Result<(), ChannelError>,
     ) {
         if !self.mail.is_idle() {
             let seconds = self.mail.shutdown_timeout().as_secs();
@@ -149,7 +149,7 @@ impl Shared {
         while told.is_ok() && !self.mail.have_ended() {
             told = transfer.turn(channel);
         }
-        if let Err(error) = told {
+        if let Err(error) = told.and_then(|()| transfer.finish(channel)) {
             tracing::info!("mail clients must reconnect now: {error}");
         }
     }
@@ -163,7 +163,7 @@ fn move_sessions(
     next.gone(Follows::Moves);
     let _ = systemd::notify("WATCHDOG=1");
     let channel = &mut *next.channel().lock();
-    transfer.begin(channel)?;
+    transfer.begin(channel, next.features())?;
     loop {
         match transfer.moved() {
             Some(count) => return Ok(count),

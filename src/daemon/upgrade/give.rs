@@ -25,7 +25,7 @@ use homing_os::clock;
 use homing_os::process_channel::{Channel, ChannelError};
 use homing_wire::health::MarkLine;
 use homing_wire::upgrade::{
-    End, Follows, Kind, Listeners, MAX_PAYLOAD, Offer, Permit, SESSION_FORMAT, encode,
+    End, Features, Follows, Kind, Listeners, MAX_PAYLOAD, Offer, Permit, SESSION_FORMAT, encode,
 };
 use homing_wire::upgrade_state::{SectionWriter, Stage, write};
 use homing_wire::wiping::Secret;
@@ -179,6 +179,7 @@ pub struct NewProcess {
     serves: bool,
     /// The new process reads the sessions of this process.
     takes_sessions: bool,
+    features: Features,
     channel: Arc<Mutex<Channel>>,
 }
 
@@ -199,6 +200,7 @@ impl NewProcess {
             child,
             serves: false,
             takes_sessions: false,
+            features: Features::default(),
             channel: Arc::new(Mutex::new(channel)),
         };
         let met = next.meet(offer);
@@ -216,10 +218,15 @@ impl NewProcess {
         self.takes_sessions
     }
 
+    /// The frames that the new process reads.
+    pub fn features(&self) -> Features {
+        self.features
+    }
+
     fn meet(&mut self, offer: &ListenerOffer) -> Result<(), ChannelError> {
         let mut channel = self.channel.lock();
         channel.send_hello()?;
-        channel.expect_hello()?;
+        self.features = channel.expect_hello()?;
         let keeper = offer.keeper.as_ref().map(AsFd::as_fd);
         channel.send(Kind::Offer, &encode(&offer.listeners), keeper.as_slice())?;
         self.takes_sessions = channel

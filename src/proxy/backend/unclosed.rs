@@ -87,19 +87,24 @@ impl UnclosedConnections {
     /// Nobody can see the close of a session's connection any more. Call it before the session is dropped.
     pub(crate) fn give_up(&self, session: &LiveSession, doubt: Doubt) {
         let about = &session.about;
-        self.push(about.backend, about.hash, &about.user, doubt);
+        self.push_user(about.backend, about.hash, &about.user, doubt);
     }
 
-    fn push(&self, backend: BackendId, user: UserHash, name: &[u8], doubt: Doubt) {
+    fn push_user(&self, backend: BackendId, user: UserHash, name: &[u8], doubt: Doubt) {
+        self.push(GivenUpConnection {
+            backend,
+            user: Some((user, name.to_vec())),
+            doubt,
+        });
+    }
+
+    /// Passes a given-up connection to the ring, or after an upgrade to the next process.
+    pub(crate) fn push(&self, connection: GivenUpConnection) {
         let mut queue = self.given_up.lock();
         if queue.with_users.len() < MAX_GIVEN_UP {
-            queue.with_users.push(GivenUpConnection {
-                backend,
-                user: Some((user, name.to_vec())),
-                doubt,
-            });
+            queue.with_users.push(connection);
         } else {
-            queue.surplus.insert((backend, doubt));
+            queue.surplus.insert((connection.backend, connection.doubt));
         }
         let is_first = !self.has_given_up.swap(true, Ordering::SeqCst);
         drop(queue);
@@ -108,11 +113,16 @@ impl UnclosedConnections {
         }
     }
 
+    /// Whether no connection is overdue, or waits to be taken as given up.
+    pub fn is_empty(&self) -> bool {
+        self.overdue.lock().is_empty() && !self.has_given_up.load(Ordering::SeqCst)
+    }
+
     /// See [`homing_core::ring::BackendConnections::take_given_up`].
     pub fn take_given_up(&self, with_overdue: bool) -> Vec<GivenUpConnection> {
         if with_overdue {
-            for (&(backend, user, _), remains) in self.overdue.lock().iter() {
-                self.push(backend, user, &remains.user, Doubt::Reset);
+            for ((backend, user, _), remains) in std::mem::take(&mut *self.overdue.lock()) {
+                self.push_user(backend, user, &remains.user, Doubt::Reset);
             }
         }
         if !self.has_given_up.load(Ordering::SeqCst) {
@@ -143,7 +153,7 @@ impl OverdueGuard {
         let (backend, user, _) = self.key;
         let remains = self.all.overdue.lock().get(&self.key).cloned();
         if let Some(remains) = remains {
-            self.all.push(backend, user, &remains.user, doubt);
+            self.all.push_user(backend, user, &remains.user, doubt);
         }
     }
 }

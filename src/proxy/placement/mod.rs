@@ -297,10 +297,10 @@ impl Placement {
         let slot = known.map(|entry| entry.backend());
         let home = slot.or_else(|| snapshot.choose(key));
         let home = home.and_then(|slot| snapshot.backend(slot));
-        self.is_local
-            && self.user_table.config().load().director_fencing
-            && home.is_some_and(|home| home.id == backend && home.shown.role.is_none())
-            && !snapshot.locators.is_changing(backend)
+        let lives_there = home.is_some_and(|home| home.id == backend && home.shown.role.is_none())
+            && !snapshot.locators.is_changing(backend);
+        // After an upgrade only the new process knows where users live.
+        self.user_table.config().load().director_fencing && (lives_there || !self.is_local)
     }
 
     /// The snapshot as it is now.

@@ -9,9 +9,11 @@
 //! | `old_process` | lists its sessions, sends portions and questions |
 //! | `new_process` | knows the sessions, answers, and gives portions to its mail threads |
 //! | `answers` | where the user of a login in the old process lives |
+//! | `given_up` | connections whose close the old process has not seen |
 //! | `homes` | where the backend of a session comes from |
 
 mod answers;
+mod given_up;
 mod homes;
 mod new_process;
 mod old_process;

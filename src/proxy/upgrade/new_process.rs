@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use homing_core::evidence::Doubt;
 use homing_core::registry::LoginScope;
 use homing_core::{Mono, UserHash, UserKey};
 use homing_mail::Protocol;
@@ -15,13 +16,13 @@ use homing_os::process_channel::{Channel, ChannelError, Frame};
 use homing_os::sandbox::{self, Files};
 use homing_wire::upgrade::{
     self, Fault, Kind, MailSession, MailboxAnswer, MailboxQuestion, MovedPortion, PlaceAnswer,
-    decode, encode,
+    UnseenClose, decode, encode,
 };
 
 use super::answers::OpenQuestion;
 use super::homes::{BackendSource, learn};
 use super::old_process::AT_ONCE;
-use super::{LIMIT, PAUSE, crash_point};
+use super::{LIMIT, PAUSE, crash_point, given_up};
 use crate::config::Service;
 use crate::listen::listeners::Listeners;
 use crate::messages::ThreadCommand;
@@ -76,6 +77,8 @@ pub(crate) struct PredecessorSessions {
     sent_until: u64,
     /// The old process has listed all its tasks.
     knows_all: bool,
+    /// The old process reports the end of each session, so it has died with those that are left when it hangs up.
+    reports_all_ends: bool,
     /// Users that operators have kicked before the old process had listed all its tasks.
     kicked: Vec<Vec<u8>>,
 }
@@ -104,6 +107,7 @@ impl PredecessorSessions {
             next_renewal: Mono(0),
             sent_until: 0,
             knows_all: false,
+            reports_all_ends: false,
             kicked: Vec::new(),
         }
     }
@@ -120,6 +124,12 @@ impl PredecessorSessions {
                     tracing::error!("upgrade: mail clients of the old process: {error}");
                     break;
                 }
+            }
+        }
+        if self.reports_all_ends {
+            for session in self.sessions.values().filter(|it| it.key.is_some()) {
+                let unclosed = &self.link.proxy.unclosed;
+                unclosed.give_up(session.entered.live(), Doubt::Reset);
             }
         }
         if !self.knows_all {
@@ -243,6 +253,12 @@ impl PredecessorSessions {
                 for number in decode::<Vec<u64>>(frame.kind, &frame.payload)? {
                     self.sessions.remove(&number);
                     self.logins.remove(&number);
+                }
+            }
+            Kind::GivenUp => {
+                self.reports_all_ends = true;
+                for close in decode::<Vec<UnseenClose>>(frame.kind, &frame.payload)? {
+                    self.link.proxy.unclosed.push(given_up::from_frame(close));
                 }
             }
             Kind::Moved => self.take_portion(frame)?,

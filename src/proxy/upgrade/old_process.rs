@@ -11,12 +11,13 @@ use homing_os::clock;
 use homing_os::process_channel::{Channel, ChannelError, Frame};
 use homing_user_table::UserTable;
 use homing_user_table::permit::Lapse;
+use homing_wire::identity::BackendId;
 use homing_wire::upgrade::{
-    self, Kind, MailboxAnswer, MailboxQuestion, MovedPortion, decode, encode,
+    self, Features, Kind, MailboxAnswer, MailboxQuestion, MovedPortion, UnseenClose, decode, encode,
 };
 
 use super::homes::frames;
-use super::{LIMIT, PAUSE};
+use super::{LIMIT, PAUSE, given_up};
 use crate::messages::ThreadCommand;
 use crate::messages::upgrade::{Asker, Outgoing, Parcel, Successor};
 use crate::registry::{LiveSession, Registry};
@@ -69,6 +70,9 @@ pub struct SessionTransfer {
     next_look: Mono,
     /// Sessions that were sent.
     moved: usize,
+    /// The backends of those sessions.
+    moved_to_backends: BTreeSet<BackendId>,
+    features: Features,
 }
 
 impl SessionTransfer {
@@ -90,6 +94,8 @@ impl SessionTransfer {
             heard: Mono(0),
             next_look: Mono(0),
             moved: 0,
+            moved_to_backends: BTreeSet::new(),
+            features: Features::default(),
         }
     }
 
@@ -97,7 +103,8 @@ impl SessionTransfer {
     ///
     /// # Errors
     /// It is gone.
-    pub fn begin(&mut self, channel: &mut Channel) -> Result<(), ChannelError> {
+    pub fn begin(&mut self, channel: &mut Channel, features: Features) -> Result<(), ChannelError> {
+        self.features = features;
         channel.read_while_sending();
         let open = std::mem::take(&mut self.questions).into_values();
         self.waiting
@@ -106,6 +113,12 @@ impl SessionTransfer {
         (self.known, self.moved) = (BTreeMap::new(), 0);
         channel.allow(LIMIT);
         let all = self.sessions_and_logins();
+        let lost = std::mem::take(&mut self.moved_to_backends);
+        let mut unseen = self.take_unseen_closes();
+        unseen.extend(lost.into_iter().map(given_up::of_any_user));
+        if features.reads_given_up {
+            channel.send(Kind::GivenUp, &encode(&unseen), &[])?;
+        }
         self.announce(channel, &all)?;
         // A frame that is not full tells the new process that it knows all.
         if all.len().is_multiple_of(AT_ONCE) {
@@ -189,6 +202,21 @@ impl SessionTransfer {
             true => self.look(channel, now),
             false => Ok(()),
         }
+    }
+
+    /// Tells the new process of the last ends, once the mail threads have closed or given up all connections.
+    ///
+    /// # Errors
+    /// It is gone.
+    pub fn finish(&mut self, channel: &mut Channel) -> Result<(), ChannelError> {
+        channel.allow(LIMIT);
+        self.look(channel, clock::mono())
+    }
+
+    /// Call it behind [`SessionTransfer::sessions_and_logins`]: a connection leaves that list last.
+    fn take_unseen_closes(&self) -> Vec<UnseenClose> {
+        let all = self.link.proxy.unclosed.take_given_up(true);
+        all.into_iter().map(given_up::to_frame).collect()
     }
 
     /// Takes the frames that have come, and renews the permit. Long work calls it between two frames.
@@ -332,8 +360,10 @@ impl SessionTransfer {
         super::crash_point("sent");
         self.portions.insert(thread, clock::mono());
         self.moved += parcels.len();
-        live.iter()
-            .for_each(|it| _ = self.known.remove(&it.position.number));
+        for session in &live {
+            self.known.remove(&session.position.number);
+            self.moved_to_backends.insert(session.about.backend);
+        }
         Ok(())
     }
 
@@ -355,6 +385,10 @@ impl SessionTransfer {
     /// Tells which sessions have begun, and which have ended.
     fn look(&mut self, channel: &mut Channel, now: Mono) -> Result<(), ChannelError> {
         let all = self.sessions_and_logins();
+        let unseen = self.take_unseen_closes();
+        if self.features.reads_given_up && !unseen.is_empty() {
+            channel.send(Kind::GivenUp, &encode(&unseen), &[])?;
+        }
         self.announce(channel, &all)?;
         let live = BTreeSet::from_iter(all.iter().map(|it| it.position.number));
         let ended = self

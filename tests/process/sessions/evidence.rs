@@ -6,11 +6,12 @@ use std::net::TcpStream;
 use std::os::fd::AsFd;
 
 use super::orderly_close::{
-    fail_backend, other_backend, read_to_close, resets, start_session, start_session_with,
+    fail_backend, other_backend, read_to_close, resets, start_session, start_session_by,
+    start_session_with,
 };
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::wait_until;
-use homing_kit::tier::Tier;
+use homing_kit::tier::{Builder, Tier};
 
 const TEMPORARY: i32 = 75;
 
@@ -34,7 +35,8 @@ fn a_user_stays_until_her_backend_closes_and_is_disconnected_once() {
 
     let _served = Client::log_in(tier.imap(2), "ann");
     tier.answer(0, &["backend", "health", "overrule", &old]);
-    tier.expect(&["backend", "disable", &old], TEMPORARY, cause);
+    let said = tier.expect(&["backend", "disable", &old], TEMPORARY, cause);
+    assert!(said.contains("The backend stays down"), "{said}");
     assert!(is_at(&tier, &old));
     assert_eq!(resets(&tier.proxies[0], "timeout"), "0.0");
 
@@ -80,6 +82,25 @@ fn a_reset_without_bye_keeps_its_user_also_after_a_restart() {
         }
         tier.answer(0, &command);
         assert!(is_at(&tier, &new));
+    }
+}
+
+#[test]
+fn a_close_that_has_begun_before_an_upgrade_counts_only_if_the_backend_completes_it() {
+    for is_completed in [true, false] {
+        let (mut tier, client, mut backend) = start_session_by(Builder::start_upgradable);
+        let (old, new) = (backend_of(&backend), other_backend(&tier, &backend));
+        drop(client);
+        assert_eq!(read_to_close(&mut backend), "");
+        let _stuck = (!is_completed).then_some(backend);
+        tier.proxies[0].upgrade();
+        let command = ["user", "move", "ann", &new];
+        if !is_completed {
+            let cause = "a connection of ann was not closed cleanly";
+            tier.expect(&command, TEMPORARY, cause);
+            tier.answer(0, &["backend", "health", "overrule", &old]);
+        }
+        tier.answer(0, &command);
     }
 }
 

@@ -14,7 +14,7 @@ use crate::process::rig::stage::{give, http, list};
 use homing_kit::e2e::{Site, backend_address};
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::{Homing, SOON, wait_until};
-use homing_kit::tier::{Builder, IMAP_BACKEND_PORT, Tier};
+use homing_kit::tier::{Builder, IMAP_BACKEND_PORT, Proxy, Tier};
 
 /// Long enough for a command that does not wait to return, and far below the proxy's limit.
 const A_WHILE: Duration = Duration::from_millis(700);
@@ -45,6 +45,13 @@ pub(super) fn start_session() -> (Tier<()>, Client, TcpStream) {
 pub(super) fn start_session_with(
     configure: impl FnOnce(Builder<()>) -> Builder<()>,
 ) -> (Tier<()>, Client, TcpStream) {
+    start_session_by(|builder| configure(builder).start())
+}
+
+/// As [`start_session`], with a tier that `start` starts.
+pub(super) fn start_session_by<P: Proxy>(
+    start: impl FnOnce(Builder<()>) -> Tier<(), P>,
+) -> (Tier<(), P>, Client, TcpStream) {
     let (sender, sessions) = channel();
     let start_backend = |site: &Site, number| {
         let address = (backend_address(site, number), IMAP_BACKEND_PORT);
@@ -60,13 +67,13 @@ pub(super) fn start_session_with(
         .backends(2, start_backend)
         .imap()
         .set("director_user_kick_delay", "0");
-    let tier = configure(builder).start();
+    let tier = start(builder);
     let client = Client::log_in(tier.imap(0), "ann");
     (tier, client, sessions.recv_timeout(SOON).unwrap())
 }
 
 /// The backend that does not have this session.
-pub(super) fn other_backend(tier: &Tier<()>, session: &TcpStream) -> String {
+pub(super) fn other_backend(tier: &Tier<(), impl Proxy>, session: &TcpStream) -> String {
     let is_at_first = session.local_addr().unwrap().ip() == tier.backend_ip(0);
     tier.backend(usize::from(is_at_first))
 }

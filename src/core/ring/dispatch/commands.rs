@@ -172,7 +172,9 @@ impl Ring {
         result: Result<(), RequestError>,
     ) {
         match result.is_ok() && request.needs_sync_after() && !self.tier.is_synced() {
-            true => self.queue.defer_answer(ticket, self.tier.now().mono),
+            true => self
+                .queue
+                .defer_answer(ticket, request, self.tier.now().mono),
             false => self.answer(ticket, result),
         }
     }

@@ -8,7 +8,8 @@
 
 mod serving;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use super::driver::{BackendConnections, Clientele, Event, Notice, Table};
 use super::records::RecordKeeper;
@@ -16,7 +17,8 @@ use super::tier::TierState;
 use super::timers::Timer;
 use crate::evidence::{Connections, Doubt, GivenUp, Obstacle, PROCESS_LIFETIME, Sign};
 use crate::records::{RecordChange, RecordKind};
-use crate::{Mono, UserHash};
+use crate::users::{SHARDS, Shard};
+use crate::{BackendSlot, Mono, UserHash};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::Task;
 
@@ -24,6 +26,8 @@ pub(crate) use serving::Serving;
 
 /// With this many records, one for each backend stands for all further users. Each change rewrites their file.
 const MAX_USER_RECORDS: usize = 2000;
+/// How often to look whether a backend that holds up new users still has known ones.
+const RECOUNT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A record, as this process has known it.
 #[derive(Clone, Copy, Debug)]
@@ -56,6 +60,8 @@ pub(crate) struct Evidence {
     reviewed: Option<Versions>,
     /// The [`crate::records::Records::version`] up to which operators' overrules have been applied here.
     overruled_version: u64,
+    /// The next process records the connections that this one gives up.
+    has_handed_over: bool,
 }
 
 /// Whether users leave this backend only on evidence. The sides of a pair share no storage, and nothing is promised
@@ -174,6 +180,7 @@ impl Evidence {
         if is_due || self.reviewed != Some(self.versions(tier)) {
             self.follow_overrules(tier, table);
             self.review(records, tier);
+            self.hold_unannounced_users(tier, table);
             self.reviewed = Some(self.versions(tier));
         }
     }
@@ -186,6 +193,9 @@ impl Evidence {
         tier: &mut TierState,
         table: &mut T,
     ) {
+        if self.has_handed_over {
+            return;
+        }
         for connection in table.proxy().take_given_up(with_overdue) {
             let (backend, doubt) = (connection.backend, connection.doubt);
             let sign = self.signs.get(&backend);
@@ -202,6 +212,11 @@ impl Evidence {
             let name = Task::text(&name.unwrap_or_default());
             give_up(connections, &name, records, tier);
         }
+    }
+
+    /// This process has left the ring to the next one.
+    pub fn hand_over(&mut self) {
+        self.has_handed_over = true;
     }
 
     /// This process ends with its sessions. The snapshot has the last records, for the disk.
@@ -268,6 +283,22 @@ impl Evidence {
         };
     }
 
+    /// A lost proxy may have placed users of whom no other has heard. So while the known users of a failed backend wait
+    /// because of that loss, so do the new ones who hash to it.
+    fn hold_unannounced_users<T: Table>(&self, tier: &mut TierState, table: &mut T) {
+        let lost = self.ages.keys().filter(|it| it.doubt == Doubt::LostProxy);
+        let silent = lost.filter(|it| !self.answers(it.backend, tier));
+        let failed = silent.filter_map(|it| tier.backends().find(it.backend).filter(|it| it.down));
+        let holding = failed.filter(|backend| has_users(backend.slot, table));
+        let holding = BTreeSet::from_iter(holding.map(|backend| backend.id));
+        if !holding.is_empty() {
+            // With a doveadm port the known users may leave one by one.
+            let recount = tier.now().mono + RECOUNT_INTERVAL;
+            tier.mesh.timers_mut().set(Timer::Evidence, recount);
+        }
+        tier.show_holding_new_users(holding);
+    }
+
     /// A backend without a health check answers as long as it is up.
     fn answers(&self, backend: BackendId, tier: &TierState) -> bool {
         match self.signs.get(&backend) {
@@ -297,6 +328,11 @@ impl Age {
         let since = self.answered_since.filter(|_| doubt.expires())?;
         Some(since + PROCESS_LIFETIME)
     }
+}
+
+fn has_users<T: Table>(slot: BackendSlot, table: &mut T) -> bool {
+    let count = |shard: &mut Shard| shard.users_per_backend().get(usize::from(slot.0)).copied();
+    (0..SHARDS).any(|shard| table.with(shard, count).is_some_and(|users| users > 0))
 }
 
 fn give_up(connections: Connections, text: &str, records: &mut RecordKeeper, tier: &mut TierState) {

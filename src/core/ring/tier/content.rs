@@ -114,6 +114,11 @@ impl TierState {
         self.is_stale |= self.builder.set_evacuating(backend, is_evacuating);
     }
 
+    /// See [`crate::snapshot::Snapshot::may_have_lost_place`].
+    pub fn show_holding_new_users(&mut self, backends: BTreeSet<BackendId>) {
+        self.is_stale |= self.builder.set_holding_new_users(backends);
+    }
+
     pub fn drains(&self) -> &Drains {
         &self.drains
     }
