@@ -93,6 +93,11 @@ fn the_lease_of_a_removed_proxy_was_forgotten_with_the_goodbye_of_its_witness() 
 }
 
 #[test]
+fn a_removed_proxy_took_all_others_for_removed_and_never_heard_that_it_was_added() {
+    assert_eq!(crate::rules::run(502, None, false).violation, None);
+}
+
+#[test]
 fn a_late_weight_that_changed_nothing_undid_the_next_one() {
     let mut world = calm(4);
     let backend = backend_ip(0);

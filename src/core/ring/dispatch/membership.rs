@@ -200,7 +200,9 @@ impl Ring {
     /// Handles a received RECORD line.
     pub(super) fn record_received<T: Table>(&mut self, id: ConnId, line: &RecordLine, table: &T) {
         let sender = self.tier.mesh.member_at(id);
-        if !self.tier.mesh.is_notice(id) {
+        // A removed proxy has missed all later commands, so it must listen also to those that it takes for removed.
+        let is_removed = self.tier.mesh.removals().excludes(self.tier.mesh.me());
+        if !self.tier.mesh.is_notice(id) || is_removed && Removals::subject(line).is_some() {
             self.records.take(line, sender, &mut self.tier);
         } else if let Some((sender, subject)) = sender.zip(Removals::subject(line)) {
             self.removed_proxy_says(sender, subject, line);
