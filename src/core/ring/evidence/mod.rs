@@ -26,6 +26,9 @@ pub(crate) use serving::Serving;
 
 /// With this many records, one for each backend stands for all further users. Each change rewrites their file.
 const MAX_USER_RECORDS: usize = 2000;
+/// The record of a loss follows the proxy's last contact within this time. A backend that went down earlier has got no
+/// new user from that proxy.
+const LOSS_DELAY_SECS: u64 = 60;
 /// How often to look whether a backend that holds up new users still has known ones.
 const RECOUNT_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -286,11 +289,19 @@ impl Evidence {
     /// A lost proxy may have placed users of whom no other has heard. So while the known users of a failed backend wait
     /// because of that loss, so do the new ones who hash to it.
     fn hold_unannounced_users<T: Table>(&self, tier: &mut TierState, table: &mut T) {
-        let lost = self.ages.keys().filter(|it| it.doubt == Doubt::LostProxy);
-        let silent = lost.filter(|it| !self.answers(it.backend, tier));
-        let failed = silent.filter_map(|it| tier.backends().find(it.backend).filter(|it| it.down));
-        let holding = failed.filter(|backend| has_users(backend.slot, table));
-        let holding = BTreeSet::from_iter(holding.map(|backend| backend.id));
+        let mut holding = BTreeSet::new();
+        for (connections, record) in self.given_up.iter() {
+            let sign = self.signs.get(&connections.backend);
+            if connections.doubt == Doubt::LostProxy
+                && sign.is_some_and(|sign| !sign.is_answer())
+                && let Some(backend) = tier.backends().find(connections.backend)
+                && backend.down
+                && record.since.0 <= backend.last_updown_change.0.saturating_add(LOSS_DELAY_SECS)
+                && has_users(backend.slot, table)
+            {
+                holding.insert(backend.id);
+            }
+        }
         if !holding.is_empty() {
             // With a doveadm port the known users may leave one by one.
             let recount = tier.now().mono + RECOUNT_INTERVAL;
