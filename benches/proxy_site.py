@@ -103,7 +103,7 @@ def start_homing(build: Target, number: int, row: Row, stack: contextlib.ExitSta
     if not row.has_fencing:
         return stack.enter_context(Running(dataclasses.replace(build, text=text), number))
     members = " ".join(f"{net}.{number + 1}" for net in RING_NETS)
-    text = f'director_servers = "{members}"\n{text}{RING_LISTENER}'
+    text = f'director_servers = "{members}"\ndirector_ring_tls_required = false\n{text}{RING_LISTENER}'
     ring = [stack.enter_context(Running(dataclasses.replace(build, text=text, cpus=cpus), number, net))
             for net, cpus in zip(RING_NETS, "100", strict=True)]
     wait_for_lease(ring[0])

@@ -177,7 +177,7 @@ class Proxy:
         settings = [f'login_plain_networks = "{CLIENTS}"', setting]
         listeners = {kind: f'path = "{self.folder}/{kind}"' for kind in ("admin", "http", "authreply")}
         if len(ring) > 1:
-            settings += [f'proxies = "{" ".join(ring)}"']
+            settings += [f'proxies = "{" ".join(ring)}"', "director_ring_tls_required = false"]
             listeners |= {"ring": f'address = "{address}:{RING_PORT}"', "health": f'address = "{address}:9092"'}
         if len(ring) > 5:
             # All proxies run as one user, whose locked memory is too small for so many io_urings.

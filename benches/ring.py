@@ -127,7 +127,7 @@ def homing_member(directory, options, network, number):
     """Directory and settings of one director, which is not started."""
     base = directory / f"homing{number}"
     base.mkdir()
-    text = f'director_servers = "{servers(network, options.directors)}"\n'
+    text = f'director_servers = "{servers(network, options.directors)}"\ndirector_ring_tls_required = false\n'
     text += getattr(options, "more", "") + single.HOMING.format(dir=base)
     text += HOMING_RING.format(address=f"{network}.{number + 1}")
     (base / "homing.toml").write_text(text)

@@ -45,6 +45,7 @@ def settings(base, number):
     return f"""
 director_mail_servers = "10.0.0.1-10.0.0.20"
 director_servers = "{NETWORK}.1 {NETWORK}.2"
+director_ring_tls_required = false
 director_user_expire = "{EXPIRE} s"
 base_dir = "{base}"
 auth_login_path = "{base}/auth-login"

@@ -9,8 +9,9 @@ use ipnet::IpNet;
 
 use crate::shell;
 use homing_certificates::certificate_files;
-use homing_daemon::start::faults::{programs, unprivileged_user};
+use homing_daemon::start::faults::{own_user, programs};
 use homing_os::container;
+use homing_os::files::{is_exposed_secret, is_open_to_others};
 use homing_settings::mail::{asks_dovecot, serves_mail, serves_only_mail};
 use homing_settings::mail_auth::{AuthServerAddress, MailAuth, without_query};
 use homing_settings::user_map::{SocketmapAddress, UserMapSource};
@@ -82,7 +83,7 @@ fn of_user(config: &Config, findings: &mut Findings) {
         return;
     }
     let has_default = serves_only_mail(config) && !asks_dovecot(config);
-    let default = unprivileged_user().filter(|_| has_default);
+    let default = own_user().filter(|_| has_default);
     let fix = match has_default {
         true => "user = \"homing\"  (the packages create that user)",
         false => "user = \"dovecot\"",
@@ -111,9 +112,8 @@ fn of_ring(config: &Config, findings: &mut Findings) {
     let has_tls = config.has_ring_tls();
     findings.add(
         is_ring && !has_tls,
-        "the ring has no TLS: anyone who can forge a proxy's address can add a backend and collect passwords",
-        "director_ring_tls_ca = \"/etc/homing/ring/ca.pem\", with _cert and _key  (`homing proxy certificates DIR` \
-         makes them)",
+        "the ring has no TLS: any account at a proxy's address can add a backend and collect passwords",
+        "director_ring_secret_file = \"/etc/homing/ring-secret\", and then director_ring_tls_required = true",
     );
     findings.add(
         is_ring && has_tls && !config.requires_ring_tls(),
@@ -329,37 +329,17 @@ fn with_tags(config: &Config) -> impl Iterator<Item = Config> {
     tags.chain([config.clone()])
 }
 
-/// The files that have a password or a shared secret on a line.
-fn password_files(config: &Config) -> BTreeSet<PathBuf> {
-    let backends = with_tags(config).flat_map(|own| {
-        [
-            own.doveadm_backend_password_file,
-            own.migration_password_file,
-        ]
-    });
-    let checks = config.health_checks.iter();
-    let checks = checks.map(|check| check.password_file.clone());
-    let single = [
-        config.director_ring_secret_file.clone(),
-        config.ssl_ticket_secret_file.clone(),
-        config.doveadm_password_file.clone(),
-    ];
-    let all = single.into_iter().chain(backends).chain(checks);
-    all.flatten().collect()
-}
-
 /// `pairs`: the certificates for clients.
 fn secret_files(config: &Config, pairs: &[Certificate]) -> BTreeSet<PathBuf> {
     let backends = with_tags(config).map(|own| own.certificate_for_backends().map(|it| it.key));
     let single = [
         config.ring_tls().map(|it| it.key),
         config.http_tls().map(|it| it.key),
-        config.http_tokens.clone(),
-        config.mail_auth_header_file.clone(),
     ];
     let others = single.into_iter().chain(backends).flatten();
     let keys = pairs.iter().map(|pair| pair.key.clone());
-    keys.chain(others).chain(password_files(config)).collect()
+    let with_lines = config.secret_files().into_keys();
+    keys.chain(others).chain(with_lines).collect()
 }
 
 /// Whether the configuration file itself has what may be a key for the auth server. A value from the environment is
@@ -383,7 +363,7 @@ fn has_auth_server_key(config: &Config, file: &Path) -> bool {
 
 /// Secrets that are in use, and that a stranger could guess.
 fn of_secrets(config: &Config, findings: &mut Findings) {
-    for file in password_files(config) {
+    for file in config.password_files().into_keys() {
         // The check before the audit has reported a file that is needed and cannot be read.
         let Ok(text) = read_secret(&file) else {
             continue;
@@ -475,14 +455,6 @@ fn service_sockets(config: &Config) -> Vec<PathBuf> {
     all
 }
 
-/// Whether every local user has one of these permissions. A closed directory above the file protects it.
-fn is_open_to_others(file: &Path, permissions: u32) -> bool {
-    let allows = |path: &Path, bits| fs::metadata(path).is_ok_and(|it| it.mode() & bits != 0);
-    fs::canonicalize(file).is_ok_and(|real| {
-        allows(&real, permissions) && real.ancestors().skip(1).all(|it| allows(it, 0o001))
-    })
-}
-
 fn is_sticky(directory: &Path) -> bool {
     fs::metadata(directory).is_ok_and(|metadata| metadata.mode() & 0o1000 != 0)
 }
@@ -505,7 +477,7 @@ fn of_files(config: &Config, file: &Path, pairs: &[Certificate], findings: &mut 
     trusted.insert(file.to_owned());
     for secret in &secrets {
         findings.add(
-            is_open_to_others(secret, 0o006) && !container::is_mounted_secret(secret),
+            is_exposed_secret(secret),
             format!(
                 "{} holds a secret, and is open to every local user",
                 secret.display()

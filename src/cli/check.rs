@@ -74,10 +74,8 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
     }
     let warn = |what: &str| println!("warning: {}: {what}", file.display());
     if let Some(user) = faults::default_user(&settings) {
-        // That user is for Homing alone.
-        let level = if user == "homing" { "note" } else { "warning" };
         println!(
-            "{level}: {}: user is not set: it will run as {user}",
+            "note: {}: user is not set: it will run as {user}",
             file.display()
         );
         settings.user = Some(user);

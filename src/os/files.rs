@@ -1,4 +1,5 @@
-//! Replaces a file atomically, makes unnamed ones, and notices without reading a file that it has changed or is a copy.
+//! Replaces a file atomically, makes unnamed ones, and notices without reading a file that it has changed, is a copy, or
+//! is open to all users.
 
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::io;
@@ -6,7 +7,7 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-use crate::clock;
+use crate::{clock, container};
 
 /// What [`replace`] does if its [temporary file](temporary_path) exists already.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,6 +16,20 @@ pub enum Leftover {
     Overwrite,
     /// Fails, so the file has the right mode and is no link. A failed attempt removes the file that it has created.
     Refuse,
+}
+
+/// Whether every local user has one of these permissions. A closed directory above the file protects it.
+pub fn is_open_to_others(file: &Path, permissions: u32) -> bool {
+    let allows = |path: &Path, bits| fs::metadata(path).is_ok_and(|it| it.mode() & bits != 0);
+    fs::canonicalize(file).is_ok_and(|real| {
+        allows(&real, permissions) && real.ancestors().skip(1).all(|it| allows(it, 0o001))
+    })
+}
+
+/// Whether every local user can read or change a file of secrets. The mode of one that a container runtime has mounted
+/// does not count.
+pub fn is_exposed_secret(file: &Path) -> bool {
+    file.is_file() && is_open_to_others(file, 0o006) && !container::is_mounted_secret(file)
 }
 
 /// Where [`replace`] writes the new content of `path`.

@@ -147,9 +147,9 @@ declare_settings! {
     /// rotation. The file is read again at every reload.
     director_ring_secret_file: Option<PathBuf> = "", Live;
 
-    /// With certificates or a secret: proxies without TLS are rejected. no: TLS where the other side offers it, e.g.
-    /// while Dovecot directors are in the ring, or certificates are being rolled out; a man in the middle can then
-    /// prevent TLS.
+    /// A ring needs director_ring_secret_file or certificates, and rejects proxies without TLS. no: TLS where both sides
+    /// have it, while Dovecot's directors are in the ring or a secret is being rolled out. Any account at a proxy's
+    /// address can then join the ring.
     director_ring_tls_required: bool = "yes", Live;
 
     /// File with the bearer tokens of the HTTP interface, a line for each: a name, read or admin, and the token or
@@ -278,12 +278,12 @@ declare_settings! {
     /// the first byte, since dsync has no STARTTLS. 0: it uses doveadm_backend_port.
     doveadm_backend_tls_port: u16 = "0", Live, per_tag();
 
-    /// File with the password of doveadm clients. A listener of type doveadm requires it. It is read
-    /// again at every reload.
+    /// File with the password of doveadm clients. A listener of type doveadm requires it. The passwords of further lines
+    /// are accepted too, for a rotation. The file is read again at every reload.
     doveadm_password_file: Option<PathBuf> = "", Live;
 
-    /// File with the doveadm_password of the backends. Empty: they have the password of
-    /// doveadm_password_file.
+    /// File with the doveadm_password of the backends. A backend that rejects it gets those of further lines, for a
+    /// rotation. Empty: backends have the passwords of doveadm_password_file.
     doveadm_backend_password_file: Option<PathBuf> = "", Live, per_tag();
 
     /// The master user as whom a migration opens mailboxes by IMAP, POP3 and ManageSieve. Empty: the password of
@@ -507,7 +507,7 @@ declare_settings! {
     /// shutdown; 0: only then.
     state_interval: Duration = "60 s", Live, range(0, 86_400);
 
-    /// Unix user to become when started as root. Empty: stay; with a listener for mail clients homing or nobody.
+    /// Unix user to become when started as root. Empty: stay; with a listener for mail clients homing.
     /// An upgrade can change it only while the process is still root.
     user: Option<String> = "", Restart;
 

@@ -18,6 +18,7 @@ use homing_kit::e2e::{
     Client, DirectorTier, DirectorTierSpec, Dovecot, HOMING, PATIENCE, Site, Supervised, User,
     Version, wait_until,
 };
+use homing_kit::standalone::secret_files;
 
 /// What is written in more than one way, and what is easily misread.
 const WRITINGS: [&str; 16] = [
@@ -112,6 +113,7 @@ pub fn write_settings(site: &Site, toml: &str) -> PathBuf {
     let own = toml.replace("/var/lib/homing/", &kept);
     assert_ne!(own, toml);
     let file = site.path().join("imported.toml");
+    secret_files::close_all(&own);
     fs::write(&file, own).expect("settings");
     file
 }

@@ -41,6 +41,7 @@ TOKEN = secrets.token_hex(32)
 
 SETTINGS = """
 proxies = "{proxies}"
+director_ring_tls_required = false
 backends = "{backends}"
 hostname = "mail.example.org"
 login_plain_networks = "10.0.0.0/8"

@@ -1,6 +1,5 @@
 //! The tokens and the certificate of HTTP, read from the files that the configuration names.
 
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -12,7 +11,6 @@ use homing_api::http::tokens::Tokens;
 use homing_certificates::watch::{CertificateInUse, Purpose};
 use homing_cluster::ring_tls::Unusable;
 use homing_cluster::ring_tls::certificates::certified_key;
-use homing_os::container::is_mounted_secret;
 use homing_settings::Config;
 use homing_tls::expiry::ChainExpiry;
 use homing_tls::key_exchange::ServerConfigs;
@@ -56,13 +54,7 @@ impl HttpCredentials {
 }
 
 fn tokens_of(file: &Path) -> Result<Tokens, Unusable> {
-    let name = file.display();
     let bytes = read_secret(file).map_err(|error| Unusable::file(TOKENS, file, error))?;
-    let mode = std::fs::metadata(file).map_or(0, |it| it.mode());
-    if mode & 0o007 != 0 && !is_mounted_secret(file) {
-        let what = format!("all local users can access it: chmod o-rwx {name}");
-        return Err(Unusable::file(TOKENS, file, what));
-    }
     let tokens = Tokens::parse(&bytes).map_err(|fault| Unusable::file(TOKENS, file, fault))?;
     match tokens.is_empty() {
         true => Err(Unusable::file(TOKENS, file, "no token in it")),

@@ -3,11 +3,10 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
-use super::directory::{Directory, write_private};
+use super::directory::{Directory, new_secret, write_private};
 use super::error::DemoError;
 use super::port::ReservedPort;
 use super::proxy::quoted;
-use homing_os::random;
 
 /// Where the dashboard is, and the token that opens it.
 pub(super) struct Dashboard {
@@ -20,7 +19,7 @@ pub(super) struct Dashboard {
 impl Dashboard {
     /// Reserves a port, and writes the file with a new token. The token may only read.
     pub(super) fn prepare(ip: IpAddr, directory: &Directory) -> Result<Dashboard, DemoError> {
-        let token = format!("{:016x}{:016x}", random::seed(), random::seed());
+        let token = new_secret();
         let token_file = directory.path().join("tokens");
         write_private(&token_file, &format!("demo read {token}\n"))?;
         Ok(Dashboard {

@@ -10,6 +10,7 @@ use std::process::Command;
 use serde::{Deserialize, Serialize};
 
 use super::error::{DemoError, cannot};
+use homing_os::random;
 
 /// The proxies' names, which begin the names of their files.
 pub(super) const PROXIES: [&str; 3] = ["proxy1", "proxy2", "proxy3"];
@@ -99,6 +100,10 @@ impl Directory {
         self.0.join(format!("{proxy}.state"))
     }
 
+    pub(super) fn ring_secret(&self) -> PathBuf {
+        self.0.join("ring-secret")
+    }
+
     pub(super) fn admin_socket(&self, proxy: &str) -> PathBuf {
         self.0.join(format!("{proxy}.admin"))
     }
@@ -121,7 +126,12 @@ impl Directory {
     }
 }
 
-/// Writes a new file that only its owner can read, as Homing demands of a file with tokens.
+/// 32 random characters, for a token or the ring's secret.
+pub(super) fn new_secret() -> String {
+    format!("{:016x}{:016x}", random::seed(), random::seed())
+}
+
+/// Writes a new file that only its owner can read, as Homing demands of a file with secrets.
 pub(super) fn write_private(path: &Path, text: &str) -> Result<(), DemoError> {
     let file = File::options()
         .write(true)

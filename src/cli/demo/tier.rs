@@ -9,7 +9,7 @@ use nix::unistd::Pid;
 use super::backends::{Backend, Backends};
 use super::check::{check, eventually};
 use super::dashboard::Dashboard;
-use super::directory::{Directory, PROXIES, write_private};
+use super::directory::{Directory, PROXIES, new_secret, write_private};
 use super::error::DemoError;
 use super::proxy::{Proxy, ProxyPorts, has_ended, quoted};
 use super::supervisor::Supervisor;
@@ -54,6 +54,7 @@ impl Tier {
         let dashboard = has_dashboard
             .then(|| Dashboard::prepare(PROXY_ADDRESSES[0], directory))
             .transpose()?;
+        write_private(&directory.ring_secret(), &format!("{}\n", new_secret()))?;
         let mut settings = shared_settings(directory, &proxies, &backends);
         settings.extend(dashboard.as_ref().map(Dashboard::settings));
         settings += &health_check(backends.imap_port());
@@ -140,10 +141,12 @@ fn shared_settings(directory: &Directory, proxies: &[Proxy], backends: &Backends
     let addresses = spaced(backends.iter().map(Backend::ip));
     let imap_port = backends.imap_port();
     let lmtp_port = backends.lmtp_port();
+    let ring_secret = quoted(&directory.ring_secret());
     let directory = quoted(directory.path());
     let cores = threads::usable().min(MAX_CORES);
     format!(
         r#"proxies = "{members}"
+director_ring_secret_file = {ring_secret}
 backends = "{addresses}"
 imap_backend_port = {imap_port}
 lmtp_backend_port = {lmtp_port}

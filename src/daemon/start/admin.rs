@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use ipnet::IpNet;
 
 use homing_settings::bound_listener::Gate;
-use homing_settings::{Clients, Config, ListenAddress, ListenerKind};
+use homing_settings::{Config, ListenAddress, ListenerKind};
 
 /// The gate of a listener at this place. Neither systemd nor Dovecot's master knows a list of networks: it is that of
 /// the listener in the settings that has the same type and address. Without one, a type that needs a list admits only
@@ -15,8 +15,7 @@ pub(crate) fn gate(settings: &Config, kind: ListenerKind, place: &ListenAddress)
     if let Some(listener) = own.find(|it| it.kind == kind && it.place == *place) {
         return Gate::of(listener);
     }
-    let (Clients::Operators | Clients::Servers, Some(address)) = (kind.clients(), place.tcp())
-    else {
+    let Some(address) = place.tcp().filter(|_| kind.needs_allow()) else {
         return Gate::default();
     };
     let name = kind.name();
@@ -52,6 +51,8 @@ mod tests {
         for kind in [ListenerKind::Admin, ListenerKind::Userdb, imap] {
             assert_eq!(admitted(kind, 1), [true, false, false, false], "{kind:?}");
         }
-        assert_eq!(admitted(ListenerKind::Admin, 2), [false, true, true, false]);
+        for kind in [ListenerKind::Admin, ListenerKind::Userdb] {
+            assert_eq!(admitted(kind, 2), [false, true, true, false], "{kind:?}");
+        }
     }
 }

@@ -304,6 +304,11 @@ fn apply(
         let changes =
             settings::diff_in_ring(current, &new, &user_table.snapshot().tags_by_backend());
         let new = new.in_place_of(current);
+        let exposed = new.exposed_secrets();
+        if !exposed.is_empty() {
+            let refusal = |error| format!("{error}; nothing was changed");
+            return Err(logged(exposed.iter().map(refusal).collect()));
+        }
         let (certificates, of_ring) = usable(ring::certificates(&new), "the certificates")?;
         warn(&of_ring);
         warnings.extend(of_ring.iter().map(ToString::to_string));

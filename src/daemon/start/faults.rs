@@ -36,6 +36,8 @@ use homing_proxy::session_limit::ProcessLimits;
 use homing_settings::mail::{asks_dovecot, serves_mail, serves_only_mail};
 use homing_settings::{Config, FlushUri, Listener, ListenerKind};
 
+/// The account that the packages create.
+const OWN_USER: &str = "homing";
 /// How long the keeper may take to answer a question about certificates. No client waits for that.
 const KEEPER_ANSWER_MS: u16 = 20_000;
 /// Bytes that a mail proxy reserves after its large files are loaded. Most are the stacks of some fifteen threads.
@@ -89,14 +91,13 @@ pub fn default_user(settings: &Config) -> Option<String> {
     if !is_needed || !serves_only_mail(settings) || asks_dovecot(settings) {
         return None;
     }
-    unprivileged_user().map(str::to_owned)
+    own_user().map(str::to_owned)
 }
 
-/// A user without rights that this system has.
-pub fn unprivileged_user() -> Option<&'static str> {
-    let is_there =
-        |user: &&str| privileges::account(user, None).is_ok_and(|who| !who.uid.is_root());
-    ["homing", "nobody"].into_iter().find(is_there)
+/// Homing's own account, if this system has it. A shared one such as `nobody` would let other programs give commands.
+pub fn own_user() -> Option<&'static str> {
+    let who = privileges::account(OWN_USER, None).ok()?;
+    (!who.uid.is_root()).then_some(OWN_USER)
 }
 
 /// What is wrong with the certificates for mail clients. One of many that a pattern has found ends no start.
@@ -230,8 +231,13 @@ fn find_with_limit(subject: &Subject<'_>, max_alias_warnings: usize) -> (Vec<Fau
         && subject.who.is_none()
         && listeners.any(|listener| listener.kind.is_proxied())
     {
-        let what = "mail clients are never served as root: set user to Dovecot's default_internal_user, who may \
-                    use auth's sockets. Without Dovecot remove each [[listener]] of type login, userdb and notify";
+        let what = if serves_only_mail(subject.settings) && !asks_dovecot(subject.settings) {
+            "mail clients are never served as root: leave user unset, and create Homing's account by \
+             `useradd --system --user-group --shell /usr/sbin/nologin homing`"
+        } else {
+            "mail clients are never served as root: set user to Dovecot's default_internal_user, who may \
+             use auth's sockets. Without Dovecot remove each [[listener]] of type login, userdb and notify"
+        };
         faults.push(Fault::ending(Refused::config(what)));
     }
     // The keeper stays whom this process is.
@@ -240,6 +246,8 @@ fn find_with_limit(subject: &Subject<'_>, max_alias_warnings: usize) -> (Vec<Fau
     {
         faults.extend(certificates(subject.settings, &mut warnings));
     }
+    let exposed = subject.settings.exposed_secrets().into_iter();
+    faults.extend(exposed.map(|error| Fault::ending(Refused::config(error))));
     let ring = ring::build(subject.settings, ring::SavedRing::default()).err();
     let descriptors = preflight::reachable(subject.settings.client_limit).err();
     let cores = preflight::cores(subject.settings).err();

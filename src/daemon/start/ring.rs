@@ -20,6 +20,10 @@ use homing_wire::identity::BackendId;
 use homing_wire::named_member::SavedMember;
 use homing_wire::ring::{Drain, MemberId, PlacementRule, SavedVotes};
 
+const NO_RING_SECRET: &str = "it is not set, so any account at a proxy's address could join the ring and collect \
+    passwords. Give all proxies the same file, made by `openssl rand -hex 32`. A ring that runs without one, or with \
+    Dovecot's directors, first needs director_ring_tls_required = false (docs/guides/ring.md, TLS between proxies)";
+
 /// Whom a proxy without others takes itself for; nobody can connect to port 0.
 const NOBODY: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
@@ -245,6 +249,13 @@ pub fn certificates(
             return Err(Unusable {
                 setting: settings.written_name(homing_settings::key::director_servers),
                 what: what.to_owned(),
+                source: None,
+            });
+        }
+        if settings.director_ring_tls_required && settings.has_ring_port() {
+            return Err(Unusable {
+                setting: homing_settings::key::director_ring_secret_file.name,
+                what: NO_RING_SECRET.to_owned(),
                 source: None,
             });
         }

@@ -6,7 +6,6 @@ use super::frames::{AnswerReader, BadStatus, Channel, FrameReader, UnknownChanne
 use super::handshake::BackendLogin;
 use super::output::ClientOutput;
 use crate::routed::{Context, Peer, Target, UpstreamId};
-use homing_wire::identity::BackendService;
 
 /// The timeout from the dial to the end of the login, as for mail clients. The command itself has no limit: it may be
 /// silent for hours.
@@ -36,7 +35,7 @@ pub(super) enum CallStage {
 #[derive(Debug)]
 pub(super) struct Call {
     pub id: UpstreamId,
-    pub address: BackendService,
+    pub target: Target,
     pub stage: CallStage,
     /// The client has been sent values. The last may be cut.
     pub has_values: bool,
@@ -44,11 +43,13 @@ pub(super) struct Call {
 }
 
 impl Call {
-    pub fn new(id: UpstreamId, target: &Target, now: Duration) -> Call {
-        let login = BackendLogin::new(target.starttls, target.tag.clone());
+    /// `attempt`: how many passwords the backend has rejected.
+    pub fn new(id: UpstreamId, target: Target, attempt: usize, now: Duration) -> Call {
+        let mut login = BackendLogin::new(target.starttls, target.tag.clone());
+        login.attempt = attempt;
         Call {
             id,
-            address: target.address,
+            target,
             stage: CallStage::LoggingIn(login, now + LOGIN_TIMEOUT),
             has_values: false,
             frames: FrameReader::default(),

@@ -32,6 +32,9 @@ pub enum DoveadmError {
     /// The login has failed.
     #[error(transparent)]
     Login(#[from] BackendLoginError),
+    /// The backend rejects one of several passwords. Connect again, with [`DoveadmClient::at_attempt`].
+    #[error("it rejects one of the passwords")]
+    NextPassword(usize),
     /// The frames or the rows are not those of Dovecot.
     #[error("its response is not in doveadm's format")]
     Garbled,
@@ -167,6 +170,13 @@ impl DoveadmClient {
         self
     }
 
+    /// Logs in with a later password. `attempt`: 0, or that of [`DoveadmError::NextPassword`].
+    #[must_use]
+    pub fn at_attempt(mut self, attempt: usize) -> DoveadmClient {
+        self.login.attempt = attempt;
+        self
+    }
+
     /// Whether the backend is a Dovecot 2.3. Call it only after a [`DoveadmReply`].
     pub fn is_dovecot_23(&self) -> bool {
         self.login.minor < MINOR_OF_24
@@ -242,7 +252,13 @@ impl DoveadmClient {
     }
 
     fn log_in(&mut self, bytes: &[u8]) -> Result<Progress<DoveadmReply>, DoveadmError> {
-        match self.login.receive(bytes, &self.passwords)? {
+        let step = self.login.receive(bytes, &self.passwords);
+        if let Err(BackendLoginError::Password) = step
+            && let Some(attempt) = self.login.next_attempt(&self.passwords)
+        {
+            return Err(DoveadmError::NextPassword(attempt));
+        }
+        match step? {
             LoginStep::Pending => Ok(Progress::Pending),
             LoginStep::Send(line) => {
                 self.send(&Secret::new(line));
@@ -343,7 +359,7 @@ mod tests {
 
     fn connected(starttls: StartTls) -> DoveadmClient {
         let passwords = DoveadmPasswords {
-            backend: Secret::new(b"secret".to_vec()),
+            backend: vec![Secret::new(b"secret".to_vec())],
             ..DoveadmPasswords::default()
         };
         let mut client = DoveadmClient::new(Arc::new(passwords), None, starttls);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use homing_wire::line::{fields, number};
-use subtle::ConstantTimeEq;
+use subtle::{Choice, ConstantTimeEq};
 
 use crate::dialogue::backend::StartTls;
 use crate::input::Input;
@@ -21,15 +21,15 @@ const LOGIN_NAME: &[u8] = b"\0doveadm\0";
 /// The first minor version with STARTTLS.
 const MINOR_WITH_STARTTLS: u32 = 2;
 
-/// The passwords of doveadm clients and of backends.
+/// The passwords of doveadm clients and of backends. A list has several during a rotation.
 #[derive(Default)]
 pub struct DoveadmPasswords {
-    /// What clients must say. Empty: nobody is admitted.
-    pub client: Secret,
-    /// What backends are told.
-    pub backend: Secret,
+    /// Clients must say one of these. Empty: nobody is admitted.
+    pub client: Vec<Secret>,
+    /// Backends are told these in turn, each on a new connection, until one is accepted.
+    pub backend: Vec<Secret>,
     /// The passwords for backends of tags that have their own.
-    pub tags: BTreeMap<Box<str>, Secret>,
+    pub tags: BTreeMap<Box<str>, Vec<Secret>>,
 }
 
 /// Nothing of the passwords.
@@ -42,34 +42,42 @@ impl fmt::Debug for DoveadmPasswords {
 impl DoveadmPasswords {
     /// Whether a reload has changed one of them. Not for a client's input: the time is not constant.
     pub fn differ_from(&self, other: &DoveadmPasswords) -> bool {
+        let differ = |one: &[Secret], other: &[Secret]| {
+            !(one.iter().map(|it| &it[..])).eq(other.iter().map(|it| &it[..]))
+        };
         let mut pairs = self.tags.values().zip(other.tags.values());
-        self.client[..] != other.client[..]
-            || self.backend[..] != other.backend[..]
+        differ(&self.client, &other.client)
+            || differ(&self.backend, &other.backend)
             || !self.tags.keys().eq(other.tags.keys())
-            || pairs.any(|(one, other)| one[..] != other[..])
+            || pairs.any(|(one, other)| differ(one, other))
     }
 
-    /// Whether this line is PLAIN with the clients' password. The time depends only on the length of the line.
+    /// Whether this line is PLAIN with a password of clients. The time depends only on the length of the line.
     pub(super) fn admit(&self, line: &[u8]) -> bool {
         let plain = line.strip_prefix(b"PLAIN\t").and_then(sasl::decode);
         let Some(given) = plain.as_ref().and_then(|it| it.strip_prefix(LOGIN_NAME)) else {
             return false;
         };
-        let pairs = given.iter().zip(self.client.iter().cycle());
-        let same_length = given.len().ct_eq(&self.client.len());
-        let same = pairs.fold(same_length, |same, (a, b)| same & a.ct_eq(b));
-        bool::from(same) && !given.is_empty()
+        let is_given = |password: &Secret| {
+            let pairs = given.iter().zip(password.iter().cycle());
+            let same_length = given.len().ct_eq(&password.len());
+            pairs.fold(same_length, |same, (a, b)| same & a.ct_eq(b))
+        };
+        let matches = self.client.iter().map(is_given);
+        let any = matches.fold(Choice::from(0), |any, one| any | one);
+        bool::from(any) && !given.is_empty()
     }
 
-    /// The password of the backends of a tag. Empty: none is configured.
-    pub fn of_backend(&self, tag: Option<&str>) -> &Secret {
+    /// The passwords of the backends of a tag. Empty: none is configured.
+    pub fn of_backend(&self, tag: Option<&str>) -> &[Secret] {
         let own = tag.and_then(|tag| self.tags.get(tag));
         own.unwrap_or(&self.backend)
     }
 
     /// The line for a backend. It is made at its full size, so that no copy stays behind.
-    fn login(&self, tag: Option<&str>) -> Vec<u8> {
-        let plain = Secret::new([LOGIN_NAME, self.of_backend(tag)].concat());
+    fn login(&self, tag: Option<&str>, attempt: usize) -> Vec<u8> {
+        let password = self.of_backend(tag).get(attempt).map_or(&[][..], |it| it);
+        let plain = Secret::new([LOGIN_NAME, password].concat());
         [b"PLAIN\t", &sasl::encode(&plain)[..], b"\n"].concat()
     }
 }
@@ -112,6 +120,8 @@ pub(super) struct BackendLogin {
     needs_starttls: bool,
     /// The backend's tag, if that has settings of its own.
     tag: Option<Box<str>>,
+    /// How many passwords the backend has rejected on earlier connections.
+    pub attempt: usize,
     awaited: Awaited,
     input: Input,
     /// The backend's own version.
@@ -126,6 +136,7 @@ impl BackendLogin {
         BackendLogin {
             needs_starttls: starttls == StartTls::Required,
             tag,
+            attempt: 0,
             awaited: Awaited::Version,
             input: Input::default(),
             minor: 0,
@@ -135,7 +146,13 @@ impl BackendLogin {
     /// The line with the password. Send it when the connection is as secure as it will be.
     pub fn password_line(&mut self, passwords: &DoveadmPasswords) -> Vec<u8> {
         self.awaited = Awaited::Verdict;
-        passwords.login(self.tag.as_deref())
+        passwords.login(self.tag.as_deref(), self.attempt)
+    }
+
+    /// The backend has rejected the password. Returns the `attempt` of the next connection, if a password is left.
+    pub fn next_attempt(&self, passwords: &DoveadmPasswords) -> Option<usize> {
+        let count = passwords.of_backend(self.tag.as_deref()).len();
+        Some(self.attempt + 1).filter(|&next| next < count)
     }
 
     /// Takes the backend's bytes. After [`LoginStep::Send`] call it again without bytes, for the lines that it has kept.

@@ -12,7 +12,7 @@ use super::call::{Call, CallStage};
 use super::catalog::Scope;
 use super::command::{Command, CommandRefusal};
 use super::frames::{AnswerReader, DotScanner, begins_like_command};
-use super::handshake::{BackendLogin, DoveadmPasswords, LoginStep, STARTTLS};
+use super::handshake::{BackendLogin, BackendLoginError, DoveadmPasswords, LoginStep, STARTTLS};
 use super::output::ClientOutput;
 use crate::input::Input;
 use crate::log::Level;
@@ -195,7 +195,7 @@ impl Job {
         match event {
             Event::Placed(id, place) if hold == Some(id) => self.placed(id, place, shared, context),
             Event::Kept(id) if hold == Some(id) => {
-                self.dial(id, shared, context);
+                self.dial(shared, context);
                 self.target = None;
             }
             Event::Values(values, is_last) if !self.is_decided => {
@@ -253,12 +253,20 @@ impl Job {
         self.call.as_mut().map(|call| &mut call.stage)
     }
 
-    fn dial(&mut self, hold: HoldId, shared: &mut Shared, context: &mut Context) {
-        if let Some(target) = &self.target {
-            let upstream = UpstreamId(shared.next_id());
-            self.call = Some(Call::new(upstream, target, context.now));
-            context.act(Action::Dial(upstream, hold));
+    fn dial(&mut self, shared: &mut Shared, context: &mut Context) {
+        if let Some(target) = self.target.clone() {
+            self.call(target, 0, shared, context);
         }
+    }
+
+    /// Connects to the user's backend, or for a command without a user to any. `attempt`: as in [`Call::new`].
+    fn call(&mut self, target: Target, attempt: usize, shared: &mut Shared, context: &mut Context) {
+        let id = UpstreamId(shared.next_id());
+        context.act(match self.hold {
+            Some(hold) => Action::Dial(id, hold),
+            None => Action::DialBackend(id, target.clone()),
+        });
+        self.call = Some(Call::new(id, target, attempt, context.now));
     }
 
     /// The backend has answered the lookup. Only a name that it does not know stays out of the user table.
@@ -288,7 +296,7 @@ impl Job {
                 // be taken back, so the backend is asked for a new name first.
                 self.target = Some(place.target);
                 return match place.is_unproven {
-                    true => self.dial(hold, shared, context),
+                    true => self.dial(shared, context),
                     false => context.act(Action::Keep(hold)),
                 };
             }
@@ -321,6 +329,13 @@ impl Job {
                 Ok(LoginStep::StartTls(behind)) => {
                     context.send(peer, STARTTLS);
                     return context.act(Action::StartTls(peer, behind.to_vec()));
+                }
+                Err(BackendLoginError::Password)
+                    if let Some(attempt) = login.next_attempt(&shared.passwords) =>
+                {
+                    let target = call.target.clone();
+                    self.hang_up(context);
+                    return self.call(target, attempt, shared, context);
                 }
                 Err(error) => return self.fail(&error, shared, context),
             };
@@ -374,7 +389,9 @@ impl Job {
     fn fail(&mut self, why: &dyn Display, shared: &mut Shared, context: &mut Context) {
         let call = self.call.as_ref();
         let is_in_doubt = call.is_some_and(Call::has_command) && self.data.is_none();
-        let backend = call.map_or(String::new(), |it| format!("backend {}: ", it.address));
+        let backend = call.map_or(String::new(), |it| {
+            format!("backend {}: ", it.target.address)
+        });
         let doubt = if is_in_doubt {
             "; the command may still run"
         } else {
@@ -427,9 +444,7 @@ impl Job {
     fn ask_next(&mut self, shared: &mut Shared, context: &mut Context) {
         self.hang_up(context);
         if let Some(target) = self.backends.pop() {
-            let id = UpstreamId(shared.next_id());
-            self.call = Some(Call::new(id, &target, context.now));
-            context.act(Action::DialBackend(id, target));
+            self.call(target, 0, shared, context);
         }
     }
 
@@ -465,7 +480,7 @@ impl Job {
         let command = self.command.name();
         let words = match &self.call {
             Some(call) => {
-                let backend = call.address;
+                let backend = call.target.address;
                 format!("{command}: backend {backend}: {words}")
             }
             None => format!("{command}: {words}"),

@@ -14,8 +14,8 @@ const PURGE: &str = "|ann|purge|-A|--\n";
 
 fn begin() -> Talk {
     let passwords = DoveadmPasswords {
-        client: b"front".to_vec().into(),
-        backend: b"back".to_vec().into(),
+        client: vec![b"front".to_vec().into()],
+        backend: vec![b"back".to_vec().into()],
         ..DoveadmPasswords::default()
     };
     Transcript::begin(DoveadmDialogue::new(Arc::new(passwords)))
@@ -63,6 +63,37 @@ fn rewritten(line: &str, [client, backend]: [u32; 2]) -> Result<String, CommandR
     command.admit(client)?;
     let line = String::from_utf8(command.line(backend)?).unwrap();
     Ok(line.trim_end().replace('\t', "|"))
+}
+
+#[test]
+fn during_a_rotation_a_client_may_say_either_password_and_a_backend_gets_one_after_the_other() {
+    let passwords = |all: [&str; 2]| Vec::from(all.map(|one| one.as_bytes().to_vec().into()));
+    for (second, is_accepted) in [("back", true), ("wrong", false)] {
+        let mut it = Transcript::begin(DoveadmDialogue::new(Arc::new(DoveadmPasswords {
+            client: passwords(["old", "front"]),
+            backend: passwords(["old", second]),
+            ..DoveadmPasswords::default()
+        })));
+        let said = it.client(&format!("VERSION|doveadm-server|1|0\n{PLAIN}"));
+        assert_eq!(said, "C -\n+\n");
+        assert_eq!(it.client(PURGE), "hold ann");
+        place(&mut it, target(1));
+        let reject = |it: &mut Talk, id| {
+            it.tell(Event::Connected(UpstreamId(id)));
+            it.backend(id, "VERSION|doveadm-client|1|3\n-\n");
+            it.backend(id, "-\n")
+        };
+        assert_eq!(reject(&mut it, 2), "close B2 & dial B3");
+        if is_accepted {
+            assert_eq!(log_in(&mut it, 3), "B3 |ann|purge|--\n");
+        } else {
+            let said = reject(&mut it, 3);
+            assert!(
+                said.contains("-TEMPFAIL") && !said.contains("dial"),
+                "{said}"
+            );
+        }
+    }
 }
 
 #[test]

@@ -28,19 +28,27 @@ impl<'a> DoveadmSession<'a> {
         let place = format!("{backend}, doveadm port {}", backend.doveadm_port()?.number);
         let failure = |why: &dyn Display| CopyError::Failed(format!("{place}: {why}"));
         let snapshot = caller.tier.user_table.snapshot();
-        let dial = caller
-            .access
-            .dial_for_copy(backend.id, &backend.tag, &snapshot);
-        let dial = dial.map_err(|error| failure(&error))?;
-        match Connection::open(caller, dial.client.for_commands(), dial.dialer, dial.plan) {
-            Ok((connection, Ok(_))) => Ok(DoveadmSession {
-                connection,
-                place,
-                user,
-            }),
-            Ok((_, Err(error))) => Err(failure(&error)),
-            Err(ConnectionError::Stopped(error)) => Err(error),
-            Err(error) => Err(failure(&error)),
+        // A backend asks for the next attempt only while one of the few passwords is left.
+        let mut attempt = 0;
+        loop {
+            let dial = caller
+                .access
+                .dial_for_copy(backend.id, &backend.tag, &snapshot);
+            let dial = dial.map_err(|error| failure(&error))?;
+            let client = dial.client.for_commands().at_attempt(attempt);
+            match Connection::open(caller, client, dial.dialer, dial.plan) {
+                Ok((connection, Ok(_))) => {
+                    return Ok(DoveadmSession {
+                        connection,
+                        place,
+                        user,
+                    });
+                }
+                Ok((_, Err(DoveadmError::NextPassword(next)))) => attempt = next,
+                Ok((_, Err(error))) => return Err(failure(&error)),
+                Err(ConnectionError::Stopped(error)) => return Err(error),
+                Err(error) => return Err(failure(&error)),
+            }
         }
     }
 

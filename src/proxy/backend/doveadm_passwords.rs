@@ -1,15 +1,14 @@
 //! The passwords of doveadm's clients and backends, from their files.
 
-use homing_mail::Secret;
 use homing_mail::doveadm::DoveadmPasswords;
-use homing_settings::files::{SetupError, read_password};
+use homing_settings::files::{SetupError, read_passwords};
 use homing_settings::mail::{serves_doveadm, uses_backend_doveadm};
 use homing_settings::{Config, key};
 
 /// The passwords of doveadm. Without its listener or the backends' port no file is read.
 ///
 /// # Errors
-/// As [`read_password`], but only with a doveadm listener. Kicks at backends are no condition for serving mail, so
+/// As [`read_passwords`], but only with a doveadm listener. Kicks at backends are no condition for serving mail, so
 /// without that listener a bad file is logged, and there are no passwords.
 pub(crate) fn doveadm_passwords(config: &Config) -> Result<DoveadmPasswords, SetupError> {
     if let Some(warning) = doveadm_warning(config) {
@@ -46,12 +45,12 @@ fn read_doveadm_passwords(config: &Config) -> Result<DoveadmPasswords, SetupErro
         return Ok(DoveadmPasswords::default());
     }
     let client = match &config.doveadm_password_file {
-        Some(file) => read_password("doveadm_password_file", file)?,
-        None => Secret::default(),
+        Some(file) => read_passwords("doveadm_password_file", file)?,
+        None => Vec::new(),
     };
     let key = key::doveadm_backend_password_file.name;
     let read = |of: &Config| match &of.doveadm_backend_password_file {
-        Some(file) => read_password(key, file),
+        Some(file) => read_passwords(key, file),
         None => Ok(client.clone()),
     };
     let tags = config.own_tags().filter(|(tag, _)| tag.sets(key));

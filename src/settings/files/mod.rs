@@ -4,18 +4,20 @@
 //! |---|---|
 //! | `error` | why a file that the settings name cannot be used |
 //! | `names` | the rules for names, with the file of aliases |
-//! | `password` | a file with one password |
+//! | `password` | a file with a password, or with several during a rotation |
+//! | `secrets` | which files have secrets, and whether others can read them |
 
 mod error;
 mod names;
 mod password;
+mod secrets;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 pub use error::SetupError;
 pub use names::names;
-pub use password::read_password;
+pub use password::{read_password, read_passwords};
 
 use crate::Config;
 use crate::mail::serves_mail;

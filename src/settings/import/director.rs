@@ -184,6 +184,19 @@ pub(super) fn leave_failovers_to_poolmon(import: &mut Import<'_>, listeners: &[F
     }
 }
 
+/// Dovecot's directors have no TLS, so a ring with them needs the exception.
+pub(super) fn allow_plain_ring(import: &mut Import<'_>, listeners: &[Found]) {
+    let directors = import.root.peek("director_servers").unwrap_or_default();
+    let is_ring = |listener: &Found| listener.kind == ListenerKind::Ring;
+    if !directors.trim().is_empty() || listeners.iter().any(is_ring) {
+        let text = "director_ring_tls_required = false: the ring trusts a source address, as Dovecot's directors do. \
+                    When the last one has gone, set director_ring_secret_file, and then delete that line";
+        import.note(NoteKind::Notice, text);
+        let off = (key::director_ring_tls_required.name, "false".to_owned());
+        import.settings.push(off);
+    }
+}
+
 /// The user to whom Dovecot gives its own sockets.
 pub(super) fn internal_user(root: &Section) -> &str {
     root.get("default_internal_user").unwrap_or("dovecot")

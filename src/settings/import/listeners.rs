@@ -132,7 +132,7 @@ pub(super) fn with_networks(import: &mut Import<'_>) -> Vec<Found> {
     let mut found = Vec::new();
     let director = import.root.service("director");
     for section in director.iter().flat_map(|it| it.of_kind("inet_listener")) {
-        if ListenerKind::in_service(&section.name, Transport::Tcp, false) == ListenerKind::Admin {
+        if ListenerKind::in_service(&section.name, Transport::Tcp, false).needs_allow() {
             on_tcp(import, section, &mut DisabledService::default(), &mut found);
         }
     }
@@ -311,10 +311,14 @@ fn on_tcp(
             continue;
         }
         let mut keys = write::key("address", &address);
-        if kind == ListenerKind::Admin {
+        if kind.needs_allow() {
             keys += &format!("allow = {}\n", write::list(&this_machine(ip)));
+            let clients = match kind {
+                ListenerKind::Admin => "administrators",
+                _ => "lookups",
+            };
             let text = format!(
-                "{was}: administrators over TCP need a list of networks; it is this machine only \
+                "{was}: {clients} over TCP need a list of networks; it is this machine only \
                  until you change it"
             );
             import.note(NoteKind::Notice, text);

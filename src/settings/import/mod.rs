@@ -418,6 +418,9 @@ fn translate<'c>(
         Way::Proxy if has_proxy => listeners::import(&mut import),
         Way::Proxy => vec![login::without_proxy(&mut import)],
     };
+    if way != Way::Proxy || has_proxy {
+        director::allow_plain_ring(&mut import, &listeners);
+    }
     if way == Way::Proxy {
         if has_proxy {
             director::leave_failovers_to_poolmon(&mut import, &listeners);

@@ -274,8 +274,7 @@ impl Table {
             let what = "A listener with an address has none";
             self.refuse(key, what, "only with a path", problems);
         }
-        if matches!(kind.clients(), Clients::Operators | Clients::Servers) && self.allow.is_empty()
-        {
+        if kind.needs_allow() && self.allow.is_empty() {
             let what = format!("A listener of type {name} on TCP needs a list of networks");
             let at = self.place("allow").or(Some(at));
             problems.error(at, "listener.allow", what, LISTENER_KEYS[7].accepts);

@@ -102,6 +102,13 @@ impl ListenerKind {
         self.facts().1
     }
 
+    /// Whether a listener on TCP needs `allow`: any client could give commands, deliver mail, or read the passwords in
+    /// auth's replies.
+    pub fn needs_allow(self) -> bool {
+        matches!(self.clients(), Clients::Operators | Clients::Servers)
+            || matches!(self, Login | Userdb)
+    }
+
     /// Every kind, in the order of the settings reference.
     pub(crate) fn all() -> impl Iterator<Item = ListenerKind> {
         let with_logins = IN_SERVICE.into_iter().chain(MailProtocol::ALL.map(Mail));

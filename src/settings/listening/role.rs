@@ -100,6 +100,12 @@ fn describes_socket(table: &Listener) -> bool {
 }
 
 impl Config {
+    /// Whether other proxies can connect for the ring, now or after `homing proxy add`.
+    pub fn has_ring_port(&self) -> bool {
+        self.socket_kinds().any(|kind| kind == ListenerKind::Ring)
+            || !self.director_servers.is_empty()
+    }
+
     fn socket_kinds(&self) -> impl Iterator<Item = ListenerKind> + Clone {
         let (handed, tables) = match &self.under_master {
             Some(master) => (&master.kinds[..], &[][..]),

@@ -209,7 +209,7 @@ impl Check<'_, '_> {
         self.log_level(s);
         self.timeouts(s);
         s.director_flush_socket = self.flush(s);
-        self.ring_tls(s);
+        self.ring_tls();
         if self.is_set(key::http_tls_key) {
             self.all_or_none(
                 &[key::http_tls_cert, key::http_tls_key],
@@ -331,7 +331,7 @@ impl Check<'_, '_> {
         Some(uri)
     }
 
-    fn ring_tls(&mut self, s: &Config) {
+    fn ring_tls(&mut self) {
         let keys = [
             key::director_ring_tls_cert,
             key::director_ring_tls_ca,
@@ -360,12 +360,6 @@ impl Check<'_, '_> {
                 key::director_name,
                 "It has no effect: director_servers has no name: entries",
             );
-        }
-        let required = key::director_ring_tls_required;
-        let is_asked_for = s.director_ring_tls_required && self.document.place(required).is_some();
-        if is_asked_for && !self.is_set(secret) && !keys.iter().any(|key| self.is_set(key)) {
-            let what = "There are no certificates: ring connections are not encrypted";
-            self.warning(required, what);
         }
     }
 

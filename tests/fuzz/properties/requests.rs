@@ -207,8 +207,8 @@ fn selects(arguments: &[&[u8]], valued: &[u8], long_takes_value: bool) -> bool {
 /// options a plugin's command has. Returns whether a backend has got a command.
 pub fn doveadm(script: &[u8]) -> bool {
     let passwords = DoveadmPasswords {
-        client: b"x".to_vec().into(),
-        backend: b"y".to_vec().into(),
+        client: vec![b"x".to_vec().into()],
+        backend: vec![b"y".to_vec().into()],
         ..DoveadmPasswords::default()
     };
     let dialogue = DoveadmDialogue::new(Arc::new(passwords));

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use homing_kit::authority::{Authority, Pem};
 use homing_kit::socketmap::SocketmapServer;
+use homing_kit::standalone::homing::PLAIN_RING;
 use tempfile::TempDir;
 
 use crate::interop::cli::stand::{Said, homing, text};
@@ -102,11 +103,6 @@ fn the_hardened_example_passes_and_each_weak_setting_is_named_with_its_remedy() 
     let site = Hardened::run_by("dovecot");
     assert!(site.audit(&site.text).ok().contains("no security findings"));
     for (key, what, fix) in [
-        (
-            "director_ring_tls",
-            "the ring has no TLS",
-            "director_ring_tls_ca = ",
-        ),
         ("ssl_client_ca", "are not verified", "ssl_client_ca_file = "),
         ("ssl_server", "self-signed", "ssl_server_cert_file = "),
     ] {
@@ -124,6 +120,8 @@ fn the_hardened_example_passes_and_each_weak_setting_is_named_with_its_remedy() 
         let settings = format!("{key} = {value}\n{}", site.without(&format!("{key} =")));
         site.assert_finds(&settings, what, &format!("{key} = "));
     }
+    let plain_ring = format!("{PLAIN_RING}{}", site.without("director_ring_tls"));
+    site.assert_finds(&plain_ring, "has no TLS", "director_ring_secret_file = ");
     let nobody = Hardened::run_by("nobody");
     nobody.assert_finds(&nobody.text, "runs as nobody", "user = ");
     let plain_http = format!("http_tls_required = false\n{}", site.without("http_tls_"));

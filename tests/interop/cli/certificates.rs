@@ -151,7 +151,7 @@ fn a_running_ring_gets_certificates() {
     homing(&["proxy", "certificates", &dir, &one, &two], "").ok();
     for (number, proxy) in (1..).zip(&proxies) {
         let old = fs::read_to_string(proxy.settings()).expect("settings");
-        let new = tls_settings(&site, number, &dir) + "director_ring_tls_required = false\n" + &old;
+        let new = tls_settings(&site, number, &dir) + &old;
         fs::write(proxy.settings(), new).expect("settings");
         proxy.signal(libc::SIGHUP);
         proxy.wait_log("reload: ");

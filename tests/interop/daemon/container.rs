@@ -285,8 +285,10 @@ fn a_host_whose_files_only_look_like_a_volume_is_audited_as_ever() {
     let file = format!("{:?}", site.path("secret/tickets"));
     let site = site.set("ssl_ticket_secret_file", &file);
     let said = check(&site, &["--security"], &[]).1;
-    assert!(said.contains("tickets holds a secret"), "{said}");
     assert!(said.contains("every local user can change"), "{said}");
+    set_mode(&site.path("secret/tickets"), 0o644);
+    let (_, _, said) = run(site.command());
+    assert!(said.contains("all local users can access it"), "{said}");
 }
 
 #[test]
@@ -332,11 +334,11 @@ fn variables_are_replaced_in_values_and_stay_text() {
         ("'${X}'", "${Y}", "${Y}"),
         ("'$${X} $X $$ ${X}'", "x", "${X} $X $$ x"),
         ("'${X}'", "auto' #", "auto' #"),
-        ("\"${X}\"", "auto\"\nsandbox = \"no", ":8: io_driver: "),
+        ("\"${X}\"", "auto\"\nsandbox = \"no", ":10: io_driver: "),
         (
             "'${X}${MISSING}'",
             "x",
-            ":8: io_driver: The environment variable MISSING is not set",
+            ":10: io_driver: The environment variable MISSING is not set",
         ),
         ("'${X:-auto}'", "x", "Invalid variable \"${X:-auto}\""),
         ("'${}'", "x", "Invalid variable \"${}\""),

@@ -10,6 +10,7 @@ use homing_kit::e2e::{
     BACKENDS, Case, Client, DirectorPlacement, DirectorTier, DirectorTierSpec, PATIENCE,
     Supervised, User, wait_until,
 };
+use homing_kit::standalone::homing::PLAIN_RING;
 
 const USERS: [&str; 12] = [
     "ann", "ben", "cleo", "dan", "eve", "fay", "gus", "hal", "ida", "jon", "kim", "leo",
@@ -30,7 +31,7 @@ fn a_user_has_one_backend_at_every_proxy_24() {
 /// Settings of a member of the ring.
 fn member(settings: &str) -> String {
     format!(
-        "director_servers = \"@RING@\"\n{settings}{BY_DEFAULT}\n[[listener]]\ntype = \"ring\"\naddress = \"@ADDRESS@:9090\"\n"
+        "director_servers = \"@RING@\"\n{PLAIN_RING}{settings}{BY_DEFAULT}\n[[listener]]\ntype = \"ring\"\naddress = \"@ADDRESS@:9090\"\n"
     )
 }
 

@@ -310,6 +310,7 @@ fn a_proxy_without_mail_listeners_kicks_once_a_reload_brings_the_password() {
         let reloads = || mixed.homing.log().matches("reload: done").count();
         let before = reloads();
         fs::write(mixed.site.path().join("password"), password).expect("a file");
+        mixed.homing.site.write();
         mixed.homing.signal(Signal::SIGHUP);
         wait_until("the reload is done", PATIENCE, || reloads() > before);
     };
@@ -321,7 +322,7 @@ fn a_proxy_without_mail_listeners_kicks_once_a_reload_brings_the_password() {
     mixed.wait_log(&["returns unchecked", "it rejects the password"]);
     tier.assert_who(&[ANN]);
 
-    reload_with(&mixed.site.password);
+    reload_with(&format!("wrong\n{}", mixed.site.password));
     mixed.wait_log(&["doveadm has kicked 1 user "]);
     tier.assert_who(&[]);
 }

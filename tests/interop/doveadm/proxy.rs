@@ -344,6 +344,17 @@ fn passwords(tier: &MixedBackends) {
         " -TEMPFAIL"
     );
     tier.wait_log(&["doveadm", "it rejects the password"]);
+
+    // A rotation: the backends have the password of the second line.
+    fs::write(&file, format!("changed\n{}\n", tier.site.password)).expect("a file");
+    tier.homing.signal(Signal::SIGHUP);
+    wait_until("both passwords count", PATIENCE, || {
+        log_in(tier.doveadm(), &tier.site.password).is_some()
+    });
+    let mut client = log_in(tier.doveadm(), "changed").expect("it still counts");
+    let purge = format!("|{}|purge\n", RESIDENTS[1]);
+    assert_eq!(ask(&mut client, &purge), " +");
+    assert!(ask(&mut client, "||user|an*\n").ends_with('+'));
 }
 
 /// A `save` that lacks its final dot, and so lasts.

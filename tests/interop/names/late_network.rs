@@ -76,7 +76,8 @@ fn a_name_that_does_not_exist_ends_the_start() {
 #[test]
 fn a_start_waits_for_the_address_of_a_listener() {
     let world = World::new();
-    let floating = "[[listener]]\ntype = 'login'\naddress = '192.0.2.1:4555'\n";
+    let floating =
+        "[[listener]]\ntype = 'login'\naddress = '192.0.2.1:4555'\nallow = '192.0.2.0/24'\n";
     let settings = world.settings(21, "10.2.0.1").append(floating);
     let run = settings.command();
     let mut command = Command::new("unshare");

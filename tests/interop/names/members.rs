@@ -585,11 +585,9 @@ fn the_settings_are_checked_without_dns() {
         "{said}"
     );
     fs::set_permissions(tier.path(""), PermissionsExt::from_mode(0o755)).unwrap();
-    for (mode, is_finding) in [(0o440, false), (0o444, true)] {
-        fs::set_permissions(tier.path("secret"), PermissionsExt::from_mode(mode)).unwrap();
-        let (_, said) = check(&tier, &site(), &["--security"]);
-        assert_eq!(said.contains("secret holds a secret"), is_finding, "{said}");
-    }
+    fs::set_permissions(tier.path("secret"), PermissionsExt::from_mode(0o440)).unwrap();
+    let (passes, said) = check(&tier, &site(), &[]);
+    assert!(passes, "{said}");
 
     for (setting, value, cause) in [
         (

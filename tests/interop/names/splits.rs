@@ -29,7 +29,6 @@ fn tier() -> (Cluster, Backend) {
     (tier, Backend::start((address(2), 143).into(), OFFER, 1))
 }
 
-/// A proxy with a listener for clients runs as `nobody`.
 fn open_to_all(directory: &Path) {
     fs::set_permissions(directory, Permissions::from_mode(0o777)).unwrap();
 }
@@ -40,6 +39,7 @@ fn proxy(tier: &Cluster, number: u8) -> Site {
     open_to_all(&site.path(""));
     open_to_all(&tier.path(&format!("volume-{number}")));
     site.set("director_mail_servers", "\"10.88.0.2\"")
+        .set("user", "\"nobody\"")
         .set("login_plain_networks", "\"10.88.0.0/24\"")
         .append(&listener)
 }

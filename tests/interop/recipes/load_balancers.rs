@@ -41,7 +41,9 @@ fn start_proxy(address: &str) -> Homing {
         paragraph.contains("\nhttp_tokens") || paragraph.contains("type = \"http\"")
     };
     let paragraphs: Vec<_> = tier.split("\n\n").filter(is_of_http).collect();
-    let http = (paragraphs.join("\n") + "\n")
+    // The guide's check has no TLS.
+    let http = format!("http_tls_required = false\n{}\n", paragraphs.join("\n"))
+        .replace("\nhttp_tls_", "\n#http_tls_")
         .replace("*:", &format!("{address}:"))
         .replace("allow = [", &format!("allow = [\"{BALANCER}\", "));
     let imap = block(

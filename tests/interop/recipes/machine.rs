@@ -10,8 +10,8 @@ use homing_kit::standalone::{self, Homing};
 
 use homing_kit::e2e::{HOMING, PATIENCE};
 
-/// The user and the group that Homing becomes by default.
-const NOBODY: u32 = 65534;
+/// The IDs of the machine's account `homing`.
+const OWN_USER: u32 = 65534;
 
 /// Runs the calling test once more, on such a machine. Returns true there, and false when the test has passed there.
 pub fn enter() -> bool {
@@ -59,7 +59,7 @@ pub fn install(path: &str, text: &str) {
     let directory = Path::new(path).parent().expect("an absolute path");
     fs::create_dir_all(directory).expect("a directory");
     fs::write(path, text).expect("a file");
-    chown(path, Some(NOBODY), Some(NOBODY)).expect("root may");
+    chown(path, Some(OWN_USER), Some(OWN_USER)).expect("root may");
     fs::set_permissions(path, Permissions::from_mode(0o600)).expect("chmod");
 }
 

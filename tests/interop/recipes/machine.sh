@@ -10,6 +10,8 @@ for written in etc usr/local/sbin var/lib; do
     mkdir -p "$layer/new" "$layer/work"
     mount -t overlay -o "lowerdir=/$written,upperdir=$layer/new,workdir=$layer/work" overlay "/$written"
 done
+# The account that the packages create.
+sed -i -e '/^homing:/d' -e '$a homing:x:65534:65534::/nonexistent:/usr/sbin/nologin' /etc/passwd
 ip link set lo up
 # Without exec: this shell stays process 1, and reaps the orphans.
 "$@"

@@ -67,6 +67,9 @@ fn missing_settings(block: &str) -> String {
     if is_in_a_ring && !has_proxies {
         missing += "proxies = \"10.1.0.2 10.1.0.3 10.1.0.4\"\n";
     }
+    if is_in_a_ring && !sets(["director_ring_secret_file", "director_ring_tls_cert"]) {
+        missing += "director_ring_secret_file = \"/etc/homing/ring-secret\"\n";
+    }
     if is_in_a_ring && !block.contains("type = \"ring\"") {
         missing += "[[listener]]\ntype = \"ring\"\n";
     }
@@ -83,9 +86,10 @@ fn start_with(block: &str) {
     } else {
         SECOND_PROXY
     };
-    install_files(block, address);
+    let missing = missing_settings(block);
+    install_files(&format!("{block}{missing}"), address);
     machine::shell(&format!("ip address add {address}/32 dev lo"));
-    machine::start_homing(&[block, &missing_settings(block)]).stop();
+    machine::start_homing(&[block, &missing]).stop();
     machine::shell(&format!(
         "ip address del {address}/32 dev lo; rm -rf /var/lib/homing"
     ));

@@ -136,6 +136,7 @@ fn start_hosts(site: &Site) -> ([Dovecot; 2], [Homing; 3]) {
     ];
     machine::install("/etc/homing/tokens", &monitoring::tokens());
     machine::install("/etc/homing/health-password", "long-random-password\n");
+    machine::install("/etc/homing/ring-secret", &"0123456789abcdef".repeat(4));
     let proxies = [2, 3, 4].map(start_proxy);
     for backend in BACKENDS {
         proxies[0].wait_said(&format!("backend {backend} passes check storage"));

@@ -21,6 +21,7 @@ use super::seat::Seat;
 use super::service;
 use super::site::Site;
 use super::supervised::{self, Supervised};
+use crate::standalone::homing::PLAIN_RING;
 
 const START_LIMIT: Duration = PATIENCE;
 const DUMP_LIMIT: Duration = PATIENCE;
@@ -552,8 +553,10 @@ fn service_settings(spec: &DirectorSpec) -> String {
     } else {
         ""
     };
+    // Dovecot's directors have no TLS.
+    let ring = spec.in_ring(&|_| PLAIN_RING.to_owned());
     format!(
-        "director_mail_servers = \"{}\"\ndirector_user_expire = \"{} s\"\n{fencing}{}",
+        "director_mail_servers = \"{}\"\ndirector_user_expire = \"{} s\"\n{fencing}{ring}{}",
         spec.backends,
         spec.expire,
         tables_of(&spec.director_settings).0

@@ -10,6 +10,7 @@ use std::time::Duration;
 use super::clock::{PATIENCE, now, wait_for, wait_until};
 use super::dovecot::HOMING;
 use super::process::{self, Proc};
+use crate::standalone::secret_files;
 
 /// The first process of a PID namespace, so that nothing outlives the test: an unprivileged process
 /// is not killed at its parent's death. Its exit status is that of the first main process.
@@ -48,6 +49,7 @@ pub struct Supervised {
 impl Supervised {
     /// Starts Homing; does not wait for anything. `directory`: where the readiness socket goes.
     pub fn start(directory: &Path, settings: &Path, log: &Path) -> Self {
+        secret_files::close_all(&fs::read_to_string(settings).unwrap_or_default());
         let path = directory.join("systemd");
         // Left from an earlier start, whose socket is closed.
         let _ = fs::remove_file(&path);

@@ -10,8 +10,12 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use super::secret_files;
 use super::{SOON, clock, wait_for, wait_until};
 pub use crate::HOMING as PROGRAM;
+
+/// The line that a ring without a secret or certificates needs.
+pub const PLAIN_RING: &str = "director_ring_tls_required = false\n";
 
 /// A directory with settings; nothing runs yet.
 pub struct Site {
@@ -117,9 +121,19 @@ impl Site {
         self.path("homing.toml")
     }
 
-    /// The configuration file's text, with each listener that is for Dovecot.
+    /// The configuration file's text, with each listener that is for Dovecot. A ring for which the test sets nothing
+    /// has no TLS, so that the test can read its lines and play a proxy.
     pub fn text(&self) -> String {
         let mut text = String::new();
+        let sets = |name: &str| {
+            let mut all = self.settings.iter();
+            all.any(|(key, value)| key.starts_with(name) && value != "\"\"")
+        };
+        let has_ring =
+            sets("director_servers") || sets("proxies") || self.more.contains("\"ring\"");
+        if has_ring && !sets("director_ring_") {
+            text += PLAIN_RING;
+        }
         for (key, value) in &self.settings {
             writeln!(text, "{key} = {value}").unwrap();
         }
@@ -143,8 +157,11 @@ impl Site {
         text + &self.more
     }
 
+    /// Writes the configuration file, and closes the files of secrets that it names to other users.
     pub fn write(&self) {
-        std::fs::write(self.config(), self.text()).unwrap();
+        let text = self.text();
+        secret_files::close_all(&text);
+        std::fs::write(self.config(), text).unwrap();
     }
 
     /// The command that runs it, not yet started.

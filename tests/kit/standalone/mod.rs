@@ -7,6 +7,7 @@ pub mod homing;
 pub mod line;
 pub mod nowhere;
 pub mod peer;
+pub mod secret_files;
 pub mod upgrade_script;
 
 pub use crate::heartbeat::Heartbeat;

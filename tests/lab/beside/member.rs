@@ -45,7 +45,7 @@ impl Member {
         let mut text = format!(
             "director_servers = {:?}\ndirector_mail_servers = {:?}\nbase_dir = {dir:?}\n\
              auth_login_path = {:?}\ncores = 1\nclient_limit = 200\nkick_service = \"none\"\n\
-             health_slow_start = \"0\"\n",
+             health_slow_start = \"0\"\ndirector_ring_tls_required = false\n",
             list(&ring.proxies),
             list(&ring.backends),
             ring.auth,

@@ -289,6 +289,7 @@ def check(name: str, directory: Path) -> None:
     (directory / name).mkdir()
     with Guest(platform.machine, [PROGRAMS[platform.machine.system.architecture]], directory / name) as guest:
         guest.write("/tmp/doveadm-password", "secret")
+        guest.run("chown nobody /tmp/doveadm-password && chmod 600 /tmp/doveadm-password")
         proxy = Proxy(guest)
         cores = f"cores = {SLEEPING_THREADS}" if platform.is_for_sleep else ""
         proxy.configure(cores + SETTINGS + LISTENERS)

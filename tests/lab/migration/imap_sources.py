@@ -33,9 +33,10 @@ from mail_programs import Downloads, Postfix, message, run, subjects
 from old_maildir import OldMaildir
 from other_servers import ROOT, SERVERS, User, in_root, must_be
 from page_blocks import block
+from parts.secret_files import secret_file
 from parts.waiting import Failure, Void
 from plan import Advice, MaildirPlan, Oddity
-from proxy import Proxy, Run, secret_file
+from proxy import Proxy, Run
 from snapshot import INBOX, Scripts
 
 PROXY, DEAD_PROXY, OLD, NEW = "127.0.1.1", "127.0.1.2", "127.0.0.11", "127.0.2.21"
@@ -272,7 +273,7 @@ def from_cyrus() -> None:
 def add_second_password() -> None:
     directory = ROOT / "etc/courier"
     (directory / "migration-password").touch(0o600)
-    (directory / "migration-password").write_text(MASTER.password + "\n")
+    secret_file(directory / "migration-password", MASTER.password)
     (directory / "authProg").touch(0o755)
     (directory / "authProg").write_text(block("docs/migrate/imap-server.md", "perl", "authtest"))
     other_servers.append(directory / "authdaemonrc", block("docs/migrate/imap-server.md", "courier", "authpipe"))

@@ -7,7 +7,6 @@
 """
 
 import json
-import os
 import shlex
 import subprocess
 from collections.abc import Iterable
@@ -15,7 +14,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Self
 
-from isolation import NOBODY, PATIENCE, PROGRAM, make_directory, wait_until
+from isolation import PATIENCE, PROGRAM, make_directory, wait_until
 from parts.waiting import Void
 
 PORTS = {"imap": 143, "pop3": 110, "managesieve": 4190, "lmtp": 24}
@@ -36,14 +35,6 @@ class Run:
 
     def __str__(self) -> str:
         return f"$ homing {shlex.join(self.arguments)}\n{self.output}(exit code {self.status})"
-
-
-def secret_file(path: Path, secret: str) -> Path:
-    """Writes a file that only Homing's account can read."""
-    path.write_text(secret + "\n")
-    path.chmod(0o600)
-    os.chown(path, NOBODY, NOBODY)
-    return path
 
 
 class Proxy:

@@ -24,7 +24,8 @@ from dovecot_settings import DOVEADM_PASSWORD, DOVEADM_PORT, Namespace, Settings
 from isolation import SITE, make_directory
 from judge import differences, lost_mail, read_mailbox
 from page_blocks import block
-from proxy import Proxy, Run, secret_file
+from parts.secret_files import secret_file
+from proxy import Proxy, Run
 from relay import relay
 from servers import NEW, OLD, PORT_BEHIND_RELAY, PROXY
 

@@ -12,8 +12,9 @@ from dovecot_settings import DOVEADM_PASSWORD, DOVEADM_PORT, section
 from isolation import NOBODY, SITE, make_directory
 from leftovers import small_disk
 from page_blocks import block
+from parts.secret_files import secret_file
 from plan import Leftover, SitePlan
-from proxy import PORTS, Proxy, secret_file
+from proxy import PORTS, Proxy
 from relay import Actions, relay
 
 PROXY, OLD, NEW = "127.0.1.1", "127.0.2.11", "127.0.2.21"

@@ -4,12 +4,14 @@ import contextlib
 import json
 import os
 import re
+import secrets
 import signal
 import subprocess
 from pathlib import Path
 
 import manual
 from parts.ports import accepts
+from parts.secret_files import secret_file
 from parts.waiting import Void
 from patience import PATIENCE, wait_until
 
@@ -45,7 +47,7 @@ class Proxy:
         self.admin_socket = base / "admin"
         self._log = directory / f"{address}.log"
         file = directory / f"{address}.toml"
-        own = f'base_dir = "{base}"\nstate_path = "{base}/state"\n'
+        own = f'base_dir = "{base}"\nstate_path = "{base}/state"\nuser = "nobody"\n'
         file.write_text(own + settings + LISTENERS.format(address=address))
         with self._log.open("w") as log:
             self._first_process = subprocess.Popen(
@@ -94,10 +96,10 @@ class Ring:
     def __init__(self, program: Path, settings: str, directory: Path) -> None:
         self._program = program
         directory.mkdir()
-        password_file = directory / "doveadm-password"
-        password_file.write_text(manual.value(manual.DOVECOT, "doveadm_password") + "\n")
+        password_file = secret_file(directory / "doveadm-password", manual.value(manual.DOVECOT, "doveadm_password"))
+        ring_secret = secret_file(directory / "ring-secret", secrets.token_hex(32))
         published_path = manual.value(manual.HOMING, "doveadm_backend_password_file")
-        whole = settings.replace(published_path, str(password_file))
+        whole = f'director_ring_secret_file = "{ring_secret}"\n' + settings.replace(published_path, str(password_file))
         self.proxies = [Proxy(program, address, whole, directory) for address in manual.PROXIES]
 
     def _run(self, *words: str) -> subprocess.CompletedProcess[str]:

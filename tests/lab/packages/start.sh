@@ -257,7 +257,12 @@ three_proxies_page() {
     open_page three-proxies.md
     take proxies
     add_checks 2 "$proxy1" "$proxy2" "$proxy3"
-    take "service lmtp" "restart dovecot" tokens "homing check"
+    take "service lmtp" "restart dovecot" ring-secret
+    for machine in $proxy2 $proxy3; do
+        on "$machine" must in_it install -m 640 -g homing /dev/null /etc/homing/ring-secret
+        must cp "/proc/$proxy1/root/etc/homing/ring-secret" "/proc/$machine/root/etc/homing/ring-secret"
+    done
+    take tokens "homing check"
     take_until_as_shown "proxy list"
     for backend in 10.2.0.11 10.2.0.12; do wait_for "backend $backend" is_back "$backend"; done
     take virtual_transport sendmail

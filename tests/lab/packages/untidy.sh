@@ -65,7 +65,7 @@ has_ipv6_port() {
 
 join_ring() {
     must nsenter -t "$init_pid" -n ip address add 10.1.0.2/32 dev lo
-    sed -i '1i proxies = "10.1.0.2"' "$inside/etc/homing/homing.toml"
+    sed -i -e '1i proxies = "10.1.0.2"' -e '1i director_ring_tls_required = false' "$inside/etc/homing/homing.toml"
     printf '[[listener]]\ntype = "ring"\n' >> "$inside/etc/homing/homing.toml"
     must in_it timeout "$PATIENCE" systemctl restart homing
     wait_for "login at a member of a ring" login alice

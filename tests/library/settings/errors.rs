@@ -577,7 +577,7 @@ fn tcp_listeners() {
 fn two_listeners_at_one_place() {
     let two = |a: &str, b: &str| {
         format!(
-            "director_mail_servers = '::1'\n[[listener]]\ntype = 'login'\n{a}\n[[listener]]\ntype = 'login'\n{b}\n"
+            "director_mail_servers = '::1'\n[[listener]]\ntype = 'authreply'\n{a}\n[[listener]]\ntype = 'authreply'\n{b}\n"
         )
     };
     let want = |a: &str, b: &str| {

@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use homing_kit::e2e::backend_address;
 use homing_kit::imap_backend::Backend;
+use homing_kit::standalone::secret_files;
 use homing_kit::standalone::wait_until;
 use homing_kit::tier::{IMAP_BACKEND_PORT, Proxy, Tier};
 use serde_json::Value;
@@ -47,7 +48,7 @@ fn a_check_without_its_password_is_unknown_and_a_risk() {
         Backend::start(address.into(), "IMAP4rev1", number)
     });
     let password = builder.site().path().join("check-password");
-    let write_password = || fs::write(&password, "secret\n").unwrap();
+    let write_password = || secret_files::write(&password, "secret\n");
     write_password();
     let checks = format!(
         "[[health_check]]\nprotocol = 'imap'\nport = {IMAP_BACKEND_PORT}\ninterval = '1 s'\n\

@@ -10,7 +10,7 @@ use homing_kit::standalone::line::Line;
 use homing_kit::standalone::peer::{HELLO, host};
 use homing_kit::standalone::{EchoAuth, Homing, Peer, SOON, Site, wait_until};
 
-fn check(site: &Site, more: &[&str]) -> (i32, String, String) {
+pub(super) fn check(site: &Site, more: &[&str]) -> (i32, String, String) {
     let mut command = Command::new(PROGRAM);
     command.arg("check").arg("--config").arg(site.config());
     command.args(more);
@@ -19,7 +19,7 @@ fn check(site: &Site, more: &[&str]) -> (i32, String, String) {
 
 /// Both find this fault, and neither needs the other's help.
 #[track_caller]
-fn both_refuse(site: &Site, fault: &str) {
+pub(super) fn both_refuse(site: &Site, fault: &str) {
     let (status, out, err) = check(site, &["--can-start"]);
     assert_eq!((status, err.contains(fault)), (78, true), "{out}{err}");
     let (status, _, err) = run(site.command());
@@ -120,7 +120,8 @@ fn what_check_accepts_run_starts_with() {
     both_refuse(&site, "login-socket exists and is not a socket");
     assert!(site.path("login-socket").is_file(), "it is somebody's");
 
-    let elsewhere = "[[listener]]\ntype = \"login\"\naddress = \"192.0.2.1:4555\"\n";
+    let elsewhere =
+        "[[listener]]\ntype = \"login\"\naddress = \"192.0.2.1:4555\"\nallow = \"192.0.2.0/24\"\n";
     let site = Site::new().append(elsewhere);
     site.write();
     let fault = "no interface of this machine has that address";
@@ -136,7 +137,7 @@ fn what_check_accepts_run_starts_with() {
 
 #[test]
 fn an_ipv4_address_in_the_clothes_of_ipv6_is_itself() {
-    let mapped = "[[listener]]\ntype = \"login\"\naddress = \"[::ffff:127.0.0.1]:4556\"\n";
+    let mapped = "[[listener]]\ntype = \"login\"\naddress = \"[::ffff:127.0.0.1]:4556\"\nallow = \"127.0.0.1\"\n";
     let homing = Site::new().append(mapped).start();
     assert_eq!(check(&homing.site, &[]).0, 0);
     assert!(homing.log().contains("listening on 127.0.0.1:4556"));

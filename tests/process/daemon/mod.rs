@@ -2,6 +2,7 @@
 
 pub mod check;
 pub mod clocks;
+mod closed_by_default;
 mod default_state;
 pub mod environment;
 pub mod log_format;

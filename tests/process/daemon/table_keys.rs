@@ -178,7 +178,9 @@ impl Stage {
     /// A listener's table with these lines, and with `allow` where the type needs it.
     fn table(&self, site: &Site, place: Place, lines: &str) -> String {
         let kind = place.kind;
-        let needs_list = ["admin", "http", "lmtp", "doveadm", "quota-status"].contains(&kind);
+        let needs_list = "admin http lmtp doveadm quota-status login userdb"
+            .split(' ')
+            .any(|name| name == kind);
         let mut table = format!("[[listener]]\ntype = '{kind}'\n{lines}\n");
         if !place.is_tcp {
             return table + &format!("path = {:?}\n", place.path(site));

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use homing_kit::base64::base64;
 use homing_kit::manual::block;
+use homing_kit::standalone::homing::without_root;
 use parking_lot::Mutex;
 
 use crate::process::login::auth_server::{SASL_ERROR, Server};
@@ -80,7 +81,7 @@ fn each_listener_has_its_own_headers_and_homing_places_the_users() {
         at(1, 1587),
         at(40, 10025),
     );
-    let site = Site::new().alone();
+    let site = without_root(Site::new()).alone();
     let headers = site.path("headers");
     std::fs::write(&headers, "X-Auth-Key: sesame\nauth-port: 25\n").unwrap();
     crate::process::rig::stage::open_to_all(&site);

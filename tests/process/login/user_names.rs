@@ -7,6 +7,7 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use homing_kit::base64::base64;
+use homing_kit::standalone::secret_files;
 use homing_kit::tier::Tier;
 
 use crate::process::rig::stage::{Stage, list, lone, open_to_all, order};
@@ -229,7 +230,7 @@ fn an_emptied_alias_file_blocks_no_renewed_secret_and_warns_at_a_start() {
 /// Switches a symbolic link to a new file, which has its own name as its text.
 fn point_to_new_file(link: &Path, name: &str) {
     let (file, new_link) = (link.with_file_name(name), link.with_extension("new"));
-    fs::write(&file, name).unwrap();
+    secret_files::write(&file, name);
     std::os::unix::fs::symlink(file, &new_link).unwrap();
     fs::rename(new_link, link).unwrap();
 }

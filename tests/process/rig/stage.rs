@@ -12,7 +12,7 @@ use homing_kit::http_client::{Answer, At, Request};
 use homing_kit::imap_backend::{Backend, OFFER};
 use homing_kit::networks::Network;
 use homing_kit::standalone::client::Client;
-use homing_kit::standalone::homing::run;
+use homing_kit::standalone::homing::{run, without_root};
 use homing_kit::standalone::{Homing, SOON, Site, clock};
 
 pub use homing_kit::standalone::homing::{open_to_all, without_root};
@@ -23,7 +23,7 @@ pub const BACKEND_PORT: u16 = 10143;
 pub fn lone_site(network: &Network) -> Site {
     let imap = SocketAddr::from((network.address(1), 1143));
     let servers = format!("\"{}\"", network.address(11));
-    Site::new()
+    without_root(Site::new())
         .alone()
         .set("cores", "2")
         .set("director_mail_servers", &servers)

@@ -70,13 +70,14 @@ impl DoveadmAccess {
         self.link_and_port(tag).is_some()
     }
 
-    /// Whether the backends of two tags have the same password.
+    /// Whether the backends of two tags have a password in common.
     pub fn have_same_password(&self, one: &[u8], other: &[u8]) -> bool {
         let [one, other] = [one, other].map(|tag| {
             let link = self.link.of_tag(str::from_utf8(tag).ok());
             self.passwords.of_backend(link.tag())
         });
-        one[..] == other[..]
+        one.iter()
+            .any(|password| other.iter().any(|it| it[..] == password[..]))
     }
 
     /// Prepares a connection. `snapshot` has the backend's locator and host name.

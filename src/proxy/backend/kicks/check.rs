@@ -9,6 +9,7 @@ use std::time::Duration;
 use homing_core::Mono;
 use homing_core::snapshot::Snapshot;
 use homing_dial::backend::inquire_all;
+use homing_mail::doveadm::DoveadmError;
 use homing_os::clock::{self, nanos};
 use homing_os::sandbox::{self, Files};
 use homing_os::threads::{self, Cpus};
@@ -37,33 +38,40 @@ impl DoveadmAccess {
     /// # Errors
     /// Out of descriptors or memory: nothing is known of the backends.
     fn probe(&self, backends: &[BackendId], snapshot: &Snapshot) -> io::Result<Vec<Probed>> {
-        let mut probed = Vec::new();
-        for batch in backends.chunks(AT_ONCE) {
-            let dials = batch.iter().filter_map(|&backend| {
+        let mut probed = BTreeMap::new();
+        // Each backend with its attempt. One returns to the list for each of its few passwords at most.
+        let mut waiting = Vec::from_iter(backends.iter().map(|&backend| (backend, 0)));
+        while !waiting.is_empty() {
+            let batch = waiting.split_off(waiting.len().saturating_sub(AT_ONCE));
+            let dials = batch.into_iter().filter_map(|(backend, attempt)| {
                 let dial = self
                     .dial(backend, tag_of(backend, snapshot)?, snapshot)
                     .ok()?;
                 let address = BackendService::new(backend, dial.plan.port);
-                Some((address, (dial.client.for_commands(), dial.plan)))
+                let client = dial.client.for_commands().at_attempt(attempt);
+                Some((address, (client, dial.plan)))
             });
             let (addresses, inquiries): (Vec<_>, Vec<_>) = dials.unzip();
             let results = inquire_all(inquiries, self.dialer(snapshot), PROBE_TIMEOUT)?;
-            probed.extend(
-                addresses
-                    .into_iter()
-                    .zip(results)
-                    .map(|(address, result)| Probed {
-                        address,
-                        protocol: "doveadm",
-                        failure: match result {
-                            Ok((Ok(_), _)) => None,
-                            Ok((Err(error), _)) => Some(ProbeFailure::Response(error.to_string())),
-                            Err(error) => Some(error.into()),
-                        },
-                    }),
-            );
+            for (address, result) in addresses.into_iter().zip(results) {
+                let failure = match result {
+                    Ok((Ok(_), _)) => None,
+                    Ok((Err(DoveadmError::NextPassword(attempt)), _)) => {
+                        waiting.push((address.id(), attempt));
+                        continue;
+                    }
+                    Ok((Err(error), _)) => Some(ProbeFailure::Response(error.to_string())),
+                    Err(error) => Some(error.into()),
+                };
+                let result = Probed {
+                    address,
+                    protocol: "doveadm",
+                    failure,
+                };
+                probed.insert(address.id(), result);
+            }
         }
-        Ok(probed)
+        Ok(probed.into_values().collect())
     }
 }
 

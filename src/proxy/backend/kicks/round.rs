@@ -66,9 +66,11 @@ pub(super) struct Round {
 }
 
 impl Round {
-    /// Connects to the backend. The events of `token` belong to [`Round::handle`].
+    /// Connects to the backend. The events of `token` belong to [`Round::handle`]. `attempt`: see
+    /// [`DoveadmClient::at_attempt`].
     pub fn start(
         access: &DoveadmAccess,
+        attempt: usize,
         places: &Places<'_>,
         token: u32,
         io: &mut dyn Driver,
@@ -78,7 +80,7 @@ impl Round {
         let deadline = now.after(nanos(LIST_TIMEOUT));
         Ok(Round {
             running: RunningInquiry::start(
-                dial.client,
+                dial.client.at_attempt(attempt),
                 dial.dialer,
                 dial.plan,
                 deadline,

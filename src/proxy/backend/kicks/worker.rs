@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_core::Mono;
+use homing_mail::doveadm::DoveadmError;
 use homing_os::clock;
 use homing_os::driver::{self, Driver, Event, take_turns};
 use homing_os::mailbox::Mailbox;
@@ -21,7 +22,7 @@ use super::queue::KickQueue;
 use super::report::KickReport;
 use super::returns::tag_of;
 use super::round::{Round, RoundError};
-use super::{BackendKicks, KickRequest};
+use super::{BackendKicks, DoveadmAccess, KickRequest};
 use crate::registry::Registry;
 
 /// Longest wait while there is nothing to do.
@@ -86,6 +87,24 @@ struct BackendWork {
 }
 
 impl BackendWork {
+    /// Begins a round, or begins it again with the next password. `attempt`: as in [`Round::start`].
+    fn start_round(
+        &mut self,
+        access: &DoveadmAccess,
+        attempt: usize,
+        tier: &Tier,
+        io: &mut dyn Driver,
+    ) {
+        if let Some(rejected) = self.round.take() {
+            rejected.close(io);
+        }
+        let places = tier.places(self.backend, &self.tag);
+        match Round::start(access, attempt, &places, self.token, io, clock::mono()) {
+            Ok(round) => self.round = Some(round),
+            Err(error) => self.end_round(Err(error), tier, io),
+        }
+    }
+
     fn end_round(&mut self, result: Result<(), RoundError>, tier: &Tier, io: &mut dyn Driver) {
         if let Some(round) = self.round.take() {
             round.close(io);
@@ -207,8 +226,14 @@ impl KickWorker {
         };
         let places = self.tier.places(work.backend, &work.tag);
         let io = &mut *self.io;
-        if let Some(result) = round.handle(event, &mut work.queue, &places, io) {
-            work.end_round(result, &self.tier, io);
+        match round.handle(event, &mut work.queue, &places, io) {
+            Some(Err(RoundError::Doveadm(DoveadmError::NextPassword(attempt))))
+                if let Some(access) = self.kicks.access() =>
+            {
+                work.start_round(&access, attempt, &self.tier, io);
+            }
+            Some(result) => work.end_round(result, &self.tier, io),
+            None => {}
         }
     }
 
@@ -238,11 +263,7 @@ impl KickWorker {
             work.round.is_none() && work.queue.next_round().is_some_and(|at| at <= now)
         };
         for work in self.backends.values_mut().filter(is_due).take(room) {
-            let places = self.tier.places(work.backend, &work.tag);
-            match Round::start(&access, &places, work.token, &mut *self.io, now) {
-                Ok(round) => work.round = Some(round),
-                Err(error) => work.end_round(Err(error), &self.tier, &mut *self.io),
-            }
+            work.start_round(&access, 0, &self.tier, &mut *self.io);
         }
     }
 }

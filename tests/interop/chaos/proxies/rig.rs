@@ -21,6 +21,7 @@ use homing_kit::e2e::clock::wait_for;
 use homing_kit::e2e::process::{self, Proc};
 use homing_kit::e2e::{HOMING, Heartbeat, PATIENCE, Site, admin, now, wait_until};
 use homing_kit::http_client::{At, Request};
+use homing_kit::standalone::homing::PLAIN_RING;
 
 /// The numbers of the hosts.
 pub const PROXIES: [usize; 3] = [0, 1, 2];
@@ -207,6 +208,7 @@ impl Rig {
         if spec.proxies > 1 {
             let proxies: Vec<String> = (0..spec.proxies).map(address).collect();
             keys += &format!("director_servers = \"{}\"\n", proxies.join(" "));
+            keys += PLAIN_RING;
             tables += &listener("ring", 9090);
         }
         if !spec.is_fenced {

@@ -17,6 +17,8 @@ for written in etc root usr/bin usr/share; do
     mkdir -p "/run/layers/$written/new" "/run/layers/$written/work"
     mount -t overlay -o "lowerdir=/$written,upperdir=/run/layers/$written/new,workdir=/run/layers/$written/work" overlay "/$written"
 done
+# The account that the packages create.
+sed -i -e '/^homing:/d' -e '$a homing:x:65534:65534::/nonexistent:/usr/sbin/nologin' /etc/passwd
 # As `cargo install` leaves the program for root, whose home is another.
 mkdir -p /etc/homing /run/here/target/release
 [ "$root" = / ] || sh "$conf/other-root.sh" "$root"

@@ -82,7 +82,6 @@ pub fn settings_of(spec: &RingSpec, site: &Site, seat: &Seat) -> String {
             fs::set_permissions(path, Permissions::from_mode(0o644)).expect("chmod");
             settings += &format!("director_ring_tls_{name} = {path:?}\n");
         }
-        settings += "director_ring_tls_required = false\n";
     }
     if spec.flush {
         let script = site.path().join("flush.sh");

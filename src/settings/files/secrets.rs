@@ -1,0 +1,62 @@
+//! The files that have secrets on their lines. None may be open to all local users.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use homing_os::files::is_exposed_secret;
+
+use super::error::SetupError;
+use crate::{Config, key};
+
+/// Files, each with a setting that names it.
+type NamedFiles = BTreeMap<PathBuf, &'static str>;
+
+impl Config {
+    /// The files with passwords or shared secrets.
+    pub fn password_files(&self) -> NamedFiles {
+        let mut files = NamedFiles::new();
+        let mut add = |setting, file: &Option<PathBuf>| {
+            files.extend(file.clone().map(|file| (file, setting)));
+        };
+        let of_tags = Vec::from_iter(self.own_tags().map(|(_, own)| own));
+        for config in of_tags.iter().chain([self]) {
+            let setting = key::doveadm_backend_password_file.name;
+            add(setting, &config.doveadm_backend_password_file);
+            let setting = key::migration_password_file.name;
+            add(setting, &config.migration_password_file);
+        }
+        for check in &self.health_checks {
+            add("password_file", &check.password_file);
+        }
+        add(key::doveadm_password_file.name, &self.doveadm_password_file);
+        let setting = key::director_ring_secret_file.name;
+        add(setting, &self.director_ring_secret_file);
+        let setting = key::ssl_ticket_secret_file.name;
+        add(setting, &self.ssl_ticket_secret_file);
+        files
+    }
+
+    /// The [`Config::password_files`], and those with tokens or with headers for an auth server.
+    pub fn secret_files(&self) -> NamedFiles {
+        let others = [
+            (&self.http_tokens, key::http_tokens.name),
+            (&self.mail_auth_header_file, key::mail_auth_header_file.name),
+        ];
+        let others = others.map(|(file, setting)| Some((file.clone()?, setting)));
+        let mut files = self.password_files();
+        files.extend(others.into_iter().flatten());
+        files
+    }
+
+    /// An error for each of the [`Config::secret_files`] that every local user can read or change.
+    pub fn exposed_secrets(&self) -> Vec<SetupError> {
+        let all = self.secret_files().into_iter();
+        let exposed = all.filter(|(file, _)| is_exposed_secret(file));
+        let errors = exposed.map(|(file, setting)| {
+            let name = file.display();
+            let what = format!("all local users can access it: chmod o-rwx {name}");
+            SetupError::file(setting, &file, what)
+        });
+        errors.collect()
+    }
+}
