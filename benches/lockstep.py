@@ -16,6 +16,7 @@ from collections.abc import Callable
 
 # Seconds after which Homing has failed. A debug build under valgrind needs some for its first TLS handshake.
 TIMEOUT = 30.0
+REJECTION = b" NO [AUTHENTICATIONFAILED] Authentication failed.\r\n"
 GREETING = b"* OK [CAPABILITY IMAP4rev1 SASL-IR ID AUTH=PLAIN] ready\r\n"
 # A command of 30 bytes and an answer of 200, as in loadgen/examples/mail_proxies.
 COMMAND = b"a01 UID FETCH 123456 (FLAGS)\r\n"
@@ -83,7 +84,7 @@ def receive(peer: socket.socket) -> bytes:
 
 
 class Backend:
-    """An IMAP server that accepts every password. It works only while a client waits for Homing."""
+    """An IMAP server that accepts every password but `wrong-…`. It works only while a client waits for Homing."""
 
     def __init__(self, address: str) -> None:
         self.listener = socket.create_server((address, 0))
@@ -140,9 +141,11 @@ class Backend:
     def answer(self, peer: socket.socket, line: bytes) -> bytes:
         tag, command, *_ = line.split(b" ")
         if command in (b"LOGIN", b"AUTHENTICATE"):
+            if b' "wrong-' in line:
+                return tag + REJECTION
             if self.rejects_next:
                 self.rejects_next = False
-                return tag + b" NO [AUTHENTICATIONFAILED] Authentication failed.\r\n"
+                return tag + REJECTION
             self.sessions.add(peer)
         return UNTAGGED.get(command, b"") + tag + b" OK done\r\n"
 

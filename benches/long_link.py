@@ -155,6 +155,9 @@ class Backend(socketserver.StreamRequestHandler):
                     self.wfile.write(b")\r\n")
                 case [tag, b"APPEND", _, literal]:
                     read_message(self.rfile, int(literal.strip(b"{+}")) + len(b"\r\n"))
+                case [tag, b"LOGIN", _, password] if password.startswith(b'"wrong-'):
+                    self.wfile.write(tag + b" NO [AUTHENTICATIONFAILED] wrong\r\n")
+                    continue
                 case [tag, *_]:
                     pass
                 case _:

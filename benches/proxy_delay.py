@@ -41,9 +41,7 @@ mail_path = {dir}/mail/%{{user}}
 mail_uid = nobody
 mail_gid = nogroup
 passdb static {{
-  fields {{
-    nopassword = y
-  }}
+  password = secret
 }}
 service imap-login {{
   restart_request_count = unlimited

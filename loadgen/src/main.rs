@@ -78,7 +78,7 @@ enum Command {
         #[arg(long, default_value_t = 3600)]
         seconds: u64,
     },
-    /// Serve as IMAP backends that accept any password and do no work. For test networks only.
+    /// Serve as IMAP backends that accept any password but `wrong-…`, and do no work. For test networks only.
     MockBackends(mock::MockArgs),
     /// Kill, freeze or resume running mock backends, or ask whether a user was on two of them at once.
     MockControl(mock::ControlArgs),

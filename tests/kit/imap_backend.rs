@@ -1,4 +1,6 @@
 //! An IMAP server that lets everybody in whose password is `secret`, and remembers what it read.
+//!
+//! Homing's test with a wrong password is answered at once, and is only in [`Backend::tested_users`].
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -14,6 +16,9 @@ use std::time::Duration;
 use nix::sys::socket;
 use parking_lot::{Mutex, MutexGuard};
 use rustls::{ConnectionCommon, ServerConfig, ServerConnection, SideData, StreamOwned};
+
+use crate::base64::unbase64;
+use crate::wrong_password;
 
 /// What is offered before a login.
 pub const OFFER: &str = "IMAP4rev1 SASL-IR ID AUTH=PLAIN";
@@ -82,6 +87,16 @@ impl Backend {
     /// The connections so far, also the forgotten ones.
     pub fn connections(&self) -> usize {
         self.door.connections.load(Ordering::SeqCst)
+    }
+
+    /// Whether any password is right from now on, as with Dovecot's `nopassword`.
+    pub fn accept_any_password(&self, accepts: bool) {
+        self.door.is_open.store(accepts, Ordering::SeqCst);
+    }
+
+    /// The user of each login by which Homing has tested the password check.
+    pub fn tested_users(&self) -> Vec<String> {
+        self.door.tested_users.lock().clone()
     }
 
     /// Logins go on, but no mailbox opens any more.
@@ -234,6 +249,9 @@ struct Door {
     /// The sessions that are still to hang at STATUS.
     hangs: AtomicUsize,
     has_lost_storage: AtomicBool,
+    /// Any password is right.
+    is_open: AtomicBool,
+    tested_users: Mutex<Vec<String>>,
     connections: AtomicUsize,
     to_forget: AtomicUsize,
 }
@@ -266,6 +284,17 @@ impl Door {
     }
 }
 
+/// The name in LOGIN, or in AUTHENTICATE PLAIN with its message.
+fn user_of_login(line: &str) -> String {
+    match line.split_once(" AUTHENTICATE PLAIN ") {
+        Some((_, message)) => {
+            let message = String::from_utf8(unbase64(message)).expect("UTF-8");
+            message.split('\0').nth(1).expect("a name").to_owned()
+        }
+        None => line.split('"').nth(1).unwrap_or_default().to_owned(),
+    }
+}
+
 struct Talk {
     offer: String,
     number: usize,
@@ -291,6 +320,16 @@ impl Talk {
                 return Ok(());
             }
             let line = line.trim_end();
+            if let Some(rejection) = wrong_password::imap_rejection(line) {
+                let answer = if self.is_open() {
+                    self.answer(line)
+                } else {
+                    rejection
+                };
+                self.door.tested_users.lock().push(user_of_login(line));
+                stream.get_mut().write_all(answer.as_bytes())?;
+                continue;
+            }
             self.said.lock().push(line.to_owned());
             if let Some((tag, _)) = line.split_once(" AUTHENTICATE SCRAM-") {
                 self.prove(&mut stream, tag)?;
@@ -360,6 +399,10 @@ impl Talk {
         write!(stream.get_mut(), "{answer}\r\n")
     }
 
+    fn is_open(&self) -> bool {
+        self.door.is_open.load(Ordering::SeqCst)
+    }
+
     fn count(&self, end: &str) -> usize {
         let said = self.said.lock();
         said.iter().filter(|line| line.ends_with(end)).count()
@@ -376,7 +419,9 @@ impl Talk {
             "LOGIN" if line.ends_with("\"stuck\"") => {
                 format!("{tag} NO [UNAVAILABLE] Too many (mail_max_userip_connections=10)")
             }
-            "LOGIN" if !line.ends_with("\"secret\"") && !line.ends_with(ONCE) => {
+            "LOGIN"
+                if !self.is_open() && !line.ends_with("\"secret\"") && !line.ends_with(ONCE) =>
+            {
                 format!("{tag} NO [AUTHENTICATIONFAILED] No such user")
             }
             "LOGIN" | "AUTHENTICATE" => {

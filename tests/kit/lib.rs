@@ -8,6 +8,7 @@
 //! | [`manual`] | the recipes of the manual, as its pages have them |
 //! | [`situations`] | what can happen to a tier, each with its verdict |
 //! | [`imap_backend`] | a scripted IMAP server |
+//! | [`wrong_password`] | how any mock backend rejects the password by which Homing tests it |
 //! | [`socketmap`] | a socketmap server, for `user_map` |
 //! | [`http_client`] | single HTTP requests, byte by byte |
 //! | [`authority`] | a certificate authority |
@@ -54,6 +55,7 @@ pub mod standalone;
 pub mod tier;
 pub mod tls_client;
 pub mod user_table;
+pub mod wrong_password;
 
 /// The program under test. Cargo builds it for the suites below `tests/`, but not for unit tests.
 pub const HOMING: &str = env!("HOMING_PROGRAM");

@@ -44,7 +44,7 @@ login_trusted_networks = 127.0.0.0/8
 first_valid_uid = 1
 passdb {{
   driver = static
-  args = nopassword=y
+  args = password=secret
 }}
 userdb {{
   driver = static

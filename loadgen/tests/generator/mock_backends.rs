@@ -84,6 +84,26 @@ fn log_in(mocks: &Mocks, backend: u8, command: &str) -> TcpStream {
     stream
 }
 
+/// Homing would send no client to a backend that accepts it.
+#[test]
+fn a_password_that_begins_with_wrong_is_rejected() {
+    let mocks = Mocks::start("imap", 1, "");
+    // The second has `\0ann\0wrong-1`.
+    for command in [
+        "LOGIN \"ann\" \"wrong-1\"",
+        "AUTHENTICATE PLAIN AGFubgB3cm9uZy0x",
+    ] {
+        let mut stream = TcpStream::connect(mocks.address(1)).unwrap();
+        write!(stream, "a {command}\r\n").unwrap();
+        let response = BufReader::new(stream).lines().nth(1).unwrap().unwrap();
+        assert!(
+            response.starts_with("a NO [AUTHENTICATIONFAILED]"),
+            "{response}"
+        );
+    }
+    log_in(&mocks, 1, "LOGIN wrong-ann x");
+}
+
 #[test]
 fn a_user_on_two_backends_at_once_is_found_and_a_move_is_not() {
     let mocks = Mocks::start("imap", 3, "");

@@ -10,6 +10,7 @@ use std::thread;
 
 use crate::interop::chaos::network::{Network, PROXIES};
 use crate::interop::chaos::tier::{BACKENDS, backend};
+use homing_kit::wrong_password;
 
 pub const PORT: u16 = 143;
 
@@ -58,6 +59,8 @@ fn serve(mut stream: &TcpStream) {
     for line in BufReader::new(stream).lines() {
         let Ok(line) = line else { return };
         let tag = line.split(' ').next().unwrap_or_default();
-        let _ = stream.write_all(format!("{tag} OK done\r\n").as_bytes());
+        let answer =
+            wrong_password::imap_rejection(&line).unwrap_or_else(|| format!("{tag} OK done\r\n"));
+        let _ = stream.write_all(answer.as_bytes());
     }
 }

@@ -18,6 +18,7 @@ use homing_kit::networks::Network;
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::homing::PROGRAM;
 use homing_kit::standalone::{Homing, SOON, Site, many_descriptors, wait_until};
+use homing_kit::wrong_password;
 
 const CAP: u64 = 128 << 20;
 const CLIENTS: usize = 2000;
@@ -118,6 +119,10 @@ fn backend(address: SocketAddr) -> Receiver<TcpStream> {
                     .lines()
                     .map_while(Result::ok)
                 {
+                    if let Some(rejection) = wrong_password::imap_rejection(&line) {
+                        socket.write_all(rejection.as_bytes()).ok()?;
+                        continue;
+                    }
                     let answer = format!("{} OK done\r\n", line.split(' ').next()?);
                     socket.write_all(answer.as_bytes()).ok()?;
                     if line.contains(" LOGIN ") {

@@ -11,6 +11,7 @@ use homing_kit::e2e::config::{Ports, login_mode, render};
 use homing_kit::e2e::dovecot::{Dovecot, LoginMode, Version};
 use homing_kit::e2e::process::{self, descendants};
 use homing_kit::e2e::{Site, backend_address, status_field};
+use homing_kit::wrong_password;
 
 pub const PORTS: Ports = Ports::at(1000);
 
@@ -123,6 +124,8 @@ fn serve(mut stream: &TcpStream, mood: &AtomicU8) {
             continue;
         }
         let tag = line.split(' ').next().unwrap_or_default();
-        let _ = stream.write_all(format!("{tag} OK done\r\n").as_bytes());
+        let answer =
+            wrong_password::imap_rejection(&line).unwrap_or_else(|| format!("{tag} OK done\r\n"));
+        let _ = stream.write_all(answer.as_bytes());
     }
 }

@@ -8,6 +8,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::{fs, thread};
 
 use homing_kit::nonce_ledger::{self, NonceLedger};
+use homing_kit::wrong_password;
 
 use crate::process::rig::stage::{Ground, http, lone};
 use crate::process::tls::certificates::make;
@@ -243,6 +244,9 @@ fn answer_as_backend(line: &str) -> Option<String> {
     let words: Vec<&str> = line.split(' ').collect();
     match words[..] {
         ["CIPHER", "is", _] => Some("* OK [CAPABILITY IMAP4rev1] ready\r\n".to_owned()),
+        [tag, "LOGIN", ..] if wrong_password::is_in(line) => {
+            Some(format!("* CAPABILITY IMAP4rev1\r\n{tag} NO wrong\r\n"))
+        }
         [tag, "CAPABILITY" | "LOGIN" | "NOOP", ..] => {
             Some(format!("* CAPABILITY IMAP4rev1\r\n{tag} OK done\r\n"))
         }

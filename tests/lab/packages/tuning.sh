@@ -52,7 +52,7 @@ test_tuning() {
         -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE \
         -keyout "$inside/etc/homing/key.pem" -out "$inside/etc/homing/cert.pem" 2>> "$work/console"
     cp "$inside/etc/homing/cert.pem" "$inside/root/ca.pem"
-    seq -f 'user%g:secret' 20 > "$inside/root/users.txt"
+    seq -f 'user%g:any' 20 > "$inside/root/users.txt"
     # The watch lasts as long as its command.
     cat > "$inside/root/all-back" << 'END'
 for _ in $(seq 300); do

@@ -15,6 +15,7 @@ use homing::os::clock;
 use homing_kit::networks::Network;
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::wait_until;
+use homing_kit::wrong_password;
 
 /// Twice the time after which a greeting is late.
 const LOOKUP: Duration = Duration::from_secs(3);
@@ -31,7 +32,8 @@ fn serve(stream: impl Read + Write, is_slow: &AtomicBool) -> std::io::Result<()>
     let mut line = String::new();
     while stream.read_line(&mut line)? > 0 {
         let tag = line.split(' ').next().unwrap_or_default();
-        let response = format!("{tag} OK [CAPABILITY IMAP4rev1] done\r\n");
+        let response = wrong_password::imap_rejection(&line)
+            .unwrap_or_else(|| format!("{tag} OK [CAPABILITY IMAP4rev1] done\r\n"));
         stream.get_mut().write_all(response.as_bytes())?;
         line.clear();
     }

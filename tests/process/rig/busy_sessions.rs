@@ -7,6 +7,7 @@ use std::sync::{Arc, LazyLock};
 use std::thread;
 
 use homing_kit::tls_client::trusting;
+use homing_kit::wrong_password;
 use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection, StreamOwned};
 
 use homing_kit::imap_backend::{OFFER, Stream};
@@ -64,6 +65,10 @@ fn greet(mut socket: TcpStream, tls: Option<Arc<ServerConfig>>) -> io::Result<Co
     let mut connection: Connection = BufReader::new(Box::new(socket));
     loop {
         let line = read_line(&mut connection)?;
+        if let Some(rejection) = wrong_password::imap_rejection(&line) {
+            connection.get_mut().write_all(rejection.as_bytes())?;
+            continue;
+        }
         let mut words = line.split(' ');
         let (tag, name) = (words.next().unwrap(), words.next().unwrap_or_default());
         let list = match name {

@@ -10,6 +10,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use homing_kit::base64::{base64, unbase64};
+use homing_kit::wrong_password;
 use parking_lot::Mutex;
 
 use crate::process::rig::stage::{give, list, order};
@@ -179,6 +180,7 @@ fn serve_pop3(visit: &mut Visit<'_>) -> io::Result<()> {
                 argument.clone_into(&mut user);
                 write!(out, "+OK\r\n")?;
             }
+            "PASS" if wrong_password::is_in(command) => write!(out, "-ERR [AUTH] wrong\r\n")?,
             "PASS" => {
                 guest = Some(visit.ledger.enter(&user, visit.number));
                 write!(out, "+OK\r\n")?;
@@ -210,6 +212,7 @@ fn serve_submission(visit: &mut Visit<'_>) -> io::Result<()> {
         let command = visit.doing.trim_end();
         match command.split(' ').next().unwrap_or("") {
             "EHLO" => write!(out, "250-backend\r\n250 AUTH PLAIN\r\n")?,
+            "AUTH" if wrong_password::is_in(command) => write!(out, "535 5.7.8 wrong\r\n")?,
             "AUTH" => {
                 let message = command.rsplit(' ').next().unwrap_or("");
                 let message = unbase64(message);
@@ -243,6 +246,10 @@ fn serve_imap(visit: &mut Visit<'_>) -> io::Result<()> {
     write!(out, "* OK [CAPABILITY {OFFER}] ready\r\n")?;
     let mut guest = None;
     while visit.next()? {
+        if let Some(rejection) = wrong_password::imap_rejection(&visit.doing) {
+            out.write_all(rejection.as_bytes())?;
+            continue;
+        }
         let mut words = visit.doing.trim_end().split(' ');
         let (tag, word) = (words.next().unwrap_or(""), words.next().unwrap_or(""));
         let argument = words.next().unwrap_or("").trim_matches('"');

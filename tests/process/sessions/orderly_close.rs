@@ -15,6 +15,7 @@ use homing_kit::e2e::{Site, backend_address};
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::{Homing, SOON, wait_until};
 use homing_kit::tier::{Builder, IMAP_BACKEND_PORT, Proxy, Tier};
+use homing_kit::wrong_password;
 
 /// Long enough for a command that does not wait to return, and far below the proxy's limit.
 const A_WHILE: Duration = Duration::from_millis(700);
@@ -24,6 +25,10 @@ fn log_in(mut socket: TcpStream, sessions: &Sender<TcpStream>) -> std::io::Resul
     socket.write_all(b"* OK [CAPABILITY IMAP4rev1] ready\r\n")?;
     for line in BufReader::new(socket.try_clone()?).lines() {
         let line = line?;
+        if let Some(rejection) = wrong_password::imap_rejection(&line) {
+            socket.write_all(rejection.as_bytes())?;
+            continue;
+        }
         let tag = line.split(' ').next().unwrap_or_default();
         socket.write_all(format!("{tag} OK [CAPABILITY IMAP4rev1] done\r\n").as_bytes())?;
         if line.contains(" LOGIN ") {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use homing_kit::authority::Authority;
 use homing_kit::tls_client::trusting;
+use homing_kit::wrong_password;
 use homing_tls::chain::Chain;
 use homing_tls::key_exchange::all_groups;
 use rustls::crypto::cipher;
@@ -99,7 +100,8 @@ fn serve(tls: ServerConnection, socket: TcpStream) -> std::io::Result<()> {
         let (tag, _) = line
             .split_once(' ')
             .ok_or(std::io::ErrorKind::UnexpectedEof)?;
-        answer = format!("{tag} OK [CAPABILITY IMAP4rev1] done\r\n");
+        answer = wrong_password::imap_rejection(&line)
+            .unwrap_or_else(|| format!("{tag} OK [CAPABILITY IMAP4rev1] done\r\n"));
     }
     let mut stream = stream.into_inner();
     send_with_alert(

@@ -14,6 +14,8 @@ const CAPABILITIES: &str = "IMAP4rev1 SASL-IR ID LITERAL+ AUTH=PLAIN";
 /// The answer to any UID command. With its tagged line it has the 200 bytes that the benches' clients expect.
 const FLAGS: &str = "* 1 FETCH (UID 123456 FLAGS (\\Seen \\Answered \\Flagged $Forwarded $MDNSent $NotJunk NonJunk \
                      $label1 $label2 $label3 $label4 $label5 $HasAttachment $IsNotification $Important invoices_o))\r\n";
+/// How the passwords begin that are rejected. Homing sends no client to a backend that accepts one.
+const WRONG_PASSWORD: &str = "wrong-";
 const MESSAGE_BYTES: usize = 10_000_000;
 
 /// The untagged answer to any FETCH.
@@ -92,7 +94,7 @@ impl Dialogue {
             _ if self.service == Service::NginxAuth => self.http(line, for_nginx),
             Expected::Command => return self.command(line),
             Expected::LoginArguments => return self.login(line),
-            Expected::SaslResponse => return Some(self.authenticate(line)),
+            Expected::SaslResponse => return self.authenticate(line),
             Expected::CommandEnd => self.done(),
         }
         None
@@ -127,7 +129,7 @@ impl Dialogue {
             "LOGIN" => return self.login(arguments),
             "AUTHENTICATE" => {
                 if let Some((_, response)) = arguments.split_once(' ') {
-                    return Some(self.authenticate(response));
+                    return self.authenticate(response);
                 }
                 self.expected = Expected::SaslResponse;
                 self.say("+ \r\n");
@@ -175,6 +177,10 @@ impl Dialogue {
     }
 
     fn login(&mut self, arguments: &str) -> Option<DialogueEvent> {
+        let password = arguments.rsplit(' ').next().unwrap_or_default();
+        if password.trim_start_matches('"').starts_with(WRONG_PASSWORD) {
+            return self.reject_login();
+        }
         if self.user.is_none() && !arguments.starts_with('{') {
             self.user = arguments
                 .split(' ')
@@ -189,16 +195,23 @@ impl Dialogue {
     }
 
     /// SASL PLAIN names the user first: before the master user, or behind an empty field.
-    fn authenticate(&mut self, response: &str) -> DialogueEvent {
+    fn authenticate(&mut self, response: &str) -> Option<DialogueEvent> {
+        let message = STANDARD.decode(response).unwrap_or_default();
+        let fields = message.split(|byte| *byte == 0);
+        let password = fields.clone().nth(2).unwrap_or_default();
+        if password.starts_with(WRONG_PASSWORD.as_bytes()) {
+            return self.reject_login();
+        }
         if self.user.is_none() {
-            let fields = STANDARD.decode(response).unwrap_or_default();
-            let name = fields
-                .split(|byte| *byte == 0)
-                .take(2)
-                .find(|field| !field.is_empty());
+            let name = fields.take(2).find(|field| !field.is_empty());
             self.user = name.map(|name| String::from_utf8_lossy(name).into_owned());
         }
-        self.accept_login()
+        Some(self.accept_login())
+    }
+
+    fn reject_login(&mut self) -> Option<DialogueEvent> {
+        self.say(&format!("{} NO [AUTHENTICATIONFAILED] wrong\r\n", self.tag));
+        None
     }
 
     fn accept_login(&mut self) -> DialogueEvent {

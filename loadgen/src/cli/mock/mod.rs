@@ -1,4 +1,4 @@
-//! Mock backends: IMAP servers that accept any password, and the auth server that nginx asks.
+//! Mock backends: IMAP servers that accept any password but `wrong-…`, and the auth server that nginx asks.
 //!
 //! | module | what it is |
 //! |---|---|

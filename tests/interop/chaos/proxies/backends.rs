@@ -17,6 +17,7 @@ use parking_lot::{Condvar, Mutex};
 use socket2::{SockRef, TcpKeepalive};
 
 use super::judge::Judge;
+use homing_kit::wrong_password;
 
 pub const FETCH_LINE: usize = 1024;
 
@@ -97,6 +98,13 @@ impl Backend {
         let (mut reader, mut end, mut session) = (BufReader::new(&**stream), 0, None);
         while let Some(command) = self.read_command(&mut reader) {
             end += command.len() as u64;
+            if wrong_password::is_in(&command) {
+                say(&match protocol {
+                    Protocol::Imap => wrong_password::imap_rejection(&command).expect("a tag"),
+                    Protocol::Pop3 => "-ERR [AUTH] Wrong password\r\n".to_owned(),
+                });
+                continue;
+            }
             let mut words = command.split_whitespace();
             let mut word = || words.next().unwrap_or_default();
             let tag = if protocol == Protocol::Imap {

@@ -11,6 +11,7 @@ use std::thread;
 use std::time::Instant;
 
 use homing_kit::base64::unbase64;
+use homing_kit::wrong_password;
 use nix::sys::socket::{MsgFlags, recv};
 use parking_lot::Mutex;
 
@@ -148,6 +149,8 @@ impl Tap {
             let words: Vec<&str> = line.split_whitespace().skip(1).collect();
             match (&session, &words[..]) {
                 (Some((number, _)), [name, ..]) => self.taps.judge.run(*number, name, self.read),
+                // The backend rejects it, so no session begins.
+                (None, _) if wrong_password::is_in(&line) => {}
                 (None, ["LOGIN", user, ..]) => session = Some(self.log_in(user.trim_matches('"'))?),
                 (None, ["AUTHENTICATE", "PLAIN", response]) => {
                     let response = String::from_utf8(unbase64(response)).expect("UTF-8");
