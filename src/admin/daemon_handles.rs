@@ -22,7 +22,7 @@ use homing_dovecot::cores::Cores;
 use homing_migration::Copies;
 use homing_os::clock;
 use homing_os::mailbox::Mailbox;
-use homing_proxy::MailProxy;
+use homing_proxy::{MailProxy, PasswordTests};
 use homing_settings::mail::serves_only_mail;
 use homing_user_table::UserTable;
 use homing_wire::admin::Host;
@@ -142,6 +142,10 @@ impl DaemonHandles {
             .filter_map(|port| Some((port.address, port.failure.as_ref()?.to_string())));
         Facts {
             doveadm_failures: doveadm_failures.collect(),
+            open_backends: PasswordTests::open_backends(
+                &snapshot,
+                &self.user_table.config().load(),
+            ),
             has_left: self.mail.presence.is_open() == Some(false),
             serves_lookups: self.cores.connections() > 0,
             map_refusal: self.user_map.status().refusal,

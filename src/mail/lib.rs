@@ -28,6 +28,7 @@
 //! | [`sasl`] | mechanisms, and the credentials that they carry |
 //! | [`capability_probe`], [`features`] | what a backend offers |
 //! | [`health_check`], [`tls_check`] | how a backend is tried, and its TLS |
+//! | [`wrong_password`] | a login that must fail, which shows whether passwords are checked |
 //! | [`name`] | the name by which a mailbox is placed |
 //! | [`user_map`] | the homes of users: a map file, and the socketmap protocol |
 //! | [`hello`] | which versions of TLS a client knows |
@@ -76,6 +77,7 @@ pub mod tls_check;
 pub mod trace;
 pub mod unnamed_proxy;
 pub mod user_map;
+pub mod wrong_password;
 
 mod generations;
 mod growth;

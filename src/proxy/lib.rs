@@ -30,7 +30,7 @@
 //! | `relay` | the session of a client that has logged in |
 //! | `login` | a client until a backend has accepted it |
 //! | `routed` | clients of LMTP, doveadm and quota-status, who name users without a login |
-//! | `probes` | the threads that ask backends what they offer, and check their TLS |
+//! | `probes` | the threads that ask backends what they offer, check their TLS, and send them a wrong password |
 //! | `upgrade` | the transfer of sessions, in the old process and in the new one |
 //! | `worker` | one thread's loop |
 //!
@@ -69,6 +69,7 @@ mod upgrade;
 mod worker;
 
 pub use backend::kicks::{BackendKicks, DoveadmAccess, DoveadmDial, ReturnCheck, tag_of};
+pub use backend::password_tests::{PasswordTests, RecordRing};
 pub use backend::probed::{ProbeFailure, Probed};
 pub use limits::{banned, session_limit};
 pub use listen::maintenance;

@@ -22,6 +22,7 @@ use homing_os::clock;
 use crate::auth::penalties::BruteForceWatch;
 use crate::backend::fenced::FencedBackends;
 use crate::backend::kicks::BackendKicks;
+use crate::backend::password_tests::PasswordTests;
 use crate::backend::resets::write_reset_metrics;
 use crate::backend::session_probes::SessionProbes;
 use crate::backend::unclosed::UnclosedConnections;
@@ -60,6 +61,8 @@ pub struct MailProxy {
 
     /// Backends that this proxy cannot connect to.
     pub unreachable: Unreachable,
+    /// The tests of whether backends check passwords.
+    pub password_tests: PasswordTests,
     /// Backends without a greeting that still complete commands.
     pub session_probes: SessionProbes,
     /// Logins in progress at each backend, and those that wait.
@@ -106,6 +109,7 @@ impl MailProxy {
             tls: TlsStatus::default(),
             host_limits: HostLimits::default(),
             unreachable: Unreachable::default(),
+            password_tests: PasswordTests::default(),
             session_probes: SessionProbes::default(),
             backend_turns,
             backend_kicks: Arc::default(),
@@ -235,6 +239,7 @@ impl Transfer for MailProxy {
             fenced_backends: _,
             // The ring makes records of them.
             unclosed: _,
+            password_tests: _,
             traces: _,
             // Counters begin at zero.
             counts: _,

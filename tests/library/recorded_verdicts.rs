@@ -298,6 +298,9 @@ const OWN_STATES: &[OwnState] = &[
         facts.spellings.without_domain = Some("ann".to_owned());
         facts.spellings.with_domain = Some("ann@example.org".to_owned());
     }),
+    ("wrong password accepted", |facts| {
+        facts.open_backends = vec!["10.2.0.11".to_owned()];
+    }),
 ];
 
 /// The proxy's own answer, the warnings that it sends, and the verdict that it gives.

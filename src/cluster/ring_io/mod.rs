@@ -11,6 +11,7 @@
 //! | `own_kicks` | kicks at Homing's own proxy |
 //! | `permit` | how long the mail threads may relay |
 //! | `promote_command` | runs the command that promotes a pair's storage |
+//! | `record_ring` | takes the records of the tests with a wrong password |
 //! | `secure` | where TLS stands between sockets and machine |
 //! | `splits` | the lines about proxies that are not reached |
 //! | [`ring_thread`] | the thread |
@@ -32,6 +33,7 @@ mod log;
 mod own_kicks;
 mod permit;
 mod promote_command;
+mod record_ring;
 pub mod ring_thread;
 mod secure;
 mod shared_table;
@@ -539,6 +541,7 @@ impl<M: Machine> RingIo<M> {
             Output::AbortFlush(key) => self.commands.abort_flush(key),
             Output::SaveVotes(serial, votes) => self.votes.save(serial, *votes),
             Output::Wake(key) => self.woken.push(key),
+            Output::Answer(Ticket::UNAWAITED, _) => {}
             Output::Answer(ticket, answer) => {
                 self.note_removal(ticket);
                 match &self.health {

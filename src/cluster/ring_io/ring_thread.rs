@@ -13,6 +13,7 @@ use crossbeam::channel::bounded;
 
 use super::commands::Commands;
 use super::permit::PermitKeeper;
+use super::record_ring::RingMailbox;
 use super::tcp::RingSocket;
 use super::{Driver, LOST_PER_TURN, Machine, RingIo};
 use crate::dns::MemberNames;
@@ -186,6 +187,8 @@ impl RingThread {
         setup.own.unclosed.attach_ring(Arc::new(on_given_up));
         setup.own.brute_force.news.attach_ring(Arc::new(on_news));
         setup.own.registry.attach_ring(Arc::new(on_inquiry));
+        let records = RingMailbox(Arc::clone(&mailbox));
+        setup.own.password_tests.attach_ring(Box::new(records));
         let permission = ring.machine.ring().permission();
         ring.permit = Some(PermitKeeper::new(Arc::clone(&user_table), permission));
         ring.health = Some(setup.health);

@@ -204,6 +204,7 @@ mod tests {
             locators: (1..=5).map(|n| (id(n), id(n).default_locator())).collect(),
             member_names: Default::default(),
             neighbours: Vec::new(),
+            has_older_neighbour: false,
             heard: vec![(id(2), NOW.mono), (id(3), Mono(NOW.mono.0 - SILENT))],
             skipped: [id(4)].into(),
             absent: [id(1), id(2), id(9)].into(),

@@ -126,6 +126,8 @@ pub struct Facts {
     pub fence_command: FenceCommandFacts,
     /// The doveadm ports that fail their check, each with the cause.
     pub doveadm_failures: Vec<(BackendService, String)>,
+    /// The backends that have accepted a wrong password, and so get no client.
+    pub open_backends: Vec<String>,
     /// Failed backends cannot be taken down.
     pub no_quorum: Option<NoQuorum>,
     /// Proxies whose votes are refused because their release is too old.
@@ -196,6 +198,7 @@ impl Facts {
         let unreachable = self.unreachable.iter();
         ring.chain(placement::objection(&self.ring.rules))
             .chain(self.reaches_no_backend.then(findings::proxy_isolated))
+            .chain(of_open_backends(&self.open_backends))
             .chain(self.fence_command.objections())
             .chain(self.ring.held_users.iter().map(held_users::objection))
             .chain(doveadm::objections(&self.doveadm_failures))
@@ -254,6 +257,10 @@ fn names(all: &[String]) -> String {
         0 => named,
         more => format!("{named} and {more} more"),
     }
+}
+
+fn of_open_backends(backends: &[String]) -> Option<Statement> {
+    (!backends.is_empty()).then(|| findings::wrong_password_accepted(names(backends)))
 }
 
 fn of_tags(tags: &[Tag]) -> Vec<Statement> {

@@ -44,6 +44,7 @@ causes! {
     ProxyFenced: "proxy_fenced", "fenced", "A proxy has no lease, or the other proxies reject it.";
     CertificateInvalid: "certificate_invalid", "bad certificate", "A certificate has expired, or peers reject it.";
     HeadersStopped: "proxy_headers_stopped", "no PROXY header", "A load balancer has stopped sending PROXY headers.";
+    BackendOpen: "backend_open", "closes a backend", "A backend has accepted a wrong password, and gets no client.";
     BackendFull: "backend_full", "full", "A backend serves its sessions, but takes no new ones.";
     BackendTls: "backend_tls", "TLS fails", "TLS with a backend fails.";
     BackendUnreachable: "backend_unreachable", "unreachable", "A backend accepts no connections, or does not respond.";

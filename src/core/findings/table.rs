@@ -32,6 +32,11 @@ findings! {
     proxy_backends_unreachable(): BackendUnreachable, No,
         heading: "backends cannot be reached from {}",
         next: "homing backend health", see: "docs/guides/load-balancers.md#a-proxy-that-reaches-no-backend";
+    /// Anybody could log in there. The log names the account. Homing tries again each minute.
+    wrong_password_accepted(backends): BackendOpen, Partly, own: Partly,
+        text: "a wrong password is accepted at {backends}, so no client may log in there: remove nopassword from the \
+               passdb, or set mail_auth",
+        next: "homing user failures", see: "docs/guides/password-test.md#a-backend-that-accepts-it";
     /// The backend's passdb, userdb or storage has failed. For submission, check its relay.
     logins_fail(backend): LoginsFail, No,
         heading: "logins fail with a temporary error at {}",

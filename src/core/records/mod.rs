@@ -1,6 +1,6 @@
 //! Decisions that every proxy keeps until they are lifted, also on disk: suspended users, tags that have failed over,
-//! bans, the addresses of named backends, removed proxies, and connections that were given up (docs/protocol/ring.md,
-//! records).
+//! bans, the addresses of named backends, removed proxies, connections that were given up, and whether backends check
+//! passwords (docs/protocol/ring.md, records).
 //!
 //! Each key has one state, and the later stamp wins. So proxies agree in whatever order the changes arrive.
 //!
@@ -52,11 +52,15 @@ pub enum RecordKind {
     GivenUp = 7,
     /// An operator has said that a backend is switched off. The key is its id, and only a new stamp has an effect.
     Overrule = 8,
+    /// What a backend has done with a wrong password. The key is its id, with the port if it is a listener's own.
+    PasswordTest = 9,
+    /// An account has had its one wrong password of such a test. The key is a hash of its mailbox.
+    TestedAccount = 10,
 }
 
 impl RecordKind {
     /// All kinds, by their numbers.
-    pub const ALL: [RecordKind; 9] = [
+    pub const ALL: [RecordKind; 11] = [
         RecordKind::Suspension,
         RecordKind::Failover,
         RecordKind::Ban,
@@ -66,6 +70,8 @@ impl RecordKind {
         RecordKind::Serving,
         RecordKind::GivenUp,
         RecordKind::Overrule,
+        RecordKind::PasswordTest,
+        RecordKind::TestedAccount,
     ];
 
     /// The kind with this number. `None`: a later release has added it.

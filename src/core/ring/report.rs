@@ -57,6 +57,7 @@ impl Ring {
                 .neighbours()
                 .filter_map(|peer| Some((peer.member()?, peer.is_homing())))
                 .collect(),
+            has_older_neighbour: mesh.neighbours().any(PeerConnection::is_older),
             heard: mesh
                 .neighbours()
                 .filter_map(|peer| Some((peer.member()?, peer.last_input())))

@@ -90,6 +90,8 @@ impl Transfer for RecordsToTransfer<'_> {
             RecordKind::Removal,
             RecordKind::Serving,
             RecordKind::GivenUp,
+            RecordKind::PasswordTest,
+            RecordKind::TestedAccount,
         ];
         let unsaved = kinds.map(|kind| records.unsaved_lines(kind));
         writer.write(&Vec::from_iter(unsaved.into_iter().flatten()));

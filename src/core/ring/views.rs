@@ -43,6 +43,8 @@ pub struct RingView {
     pub member_names: BTreeMap<MemberId, DnsName>,
     /// Our neighbours, and whether they have said that they are Homing.
     pub neighbours: Vec<(MemberId, bool)>,
+    /// A neighbour is Dovecot's director or an earlier release, and drops the records of kinds that it does not know.
+    pub has_older_neighbour: bool,
     /// When each neighbour has said something last.
     pub heard: Vec<(MemberId, Mono)>,
     /// Proxies that should be our neighbours, and are not: others have their places.

@@ -7,6 +7,7 @@
 //! | `pool` | backends of one listener alone |
 //! | `secured` | which backends have had TLS |
 //! | `unreachable` | backends that this proxy cannot connect to |
+//! | `password_tests` | whether backends check passwords |
 //! | `session_probes` | asks sessions whether their backend still completes commands |
 //! | `fenced` | the backends that the fence command has stopped |
 //! | `in_service` | which backends are worth a probe |
@@ -21,6 +22,7 @@ pub(crate) mod fenced;
 pub(crate) mod in_service;
 pub(crate) mod kicks;
 pub(crate) mod link;
+pub(crate) mod password_tests;
 pub(crate) mod pool;
 pub(crate) mod probed;
 pub(crate) mod resets;

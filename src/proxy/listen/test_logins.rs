@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use homing_core::Mono;
+use homing_os::random;
 use parking_lot::Mutex;
 
 use crate::limits::banned::Banned;
@@ -117,6 +118,12 @@ impl TestLogins {
 
 fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
+}
+
+/// A client for a test that no operator has asked for. It is from the upper half, which announcements reach last.
+pub(crate) fn random_documentation_address(family: SocketAddr) -> IpAddr {
+    let below_last = random::seed() % u64::from(ADDRESSES / 2);
+    documentation_address(family, ADDRESSES - below_last as u8)
 }
 
 /// In the family of `source`, since a PROXY header has one family. Penalties count IPv6 by network, so those differ.

@@ -51,6 +51,9 @@ impl Login {
 
     /// Connects to a place that is confirmed, or waits in that backend's queue.
     pub(super) fn connect(&mut self, place: Destination, context: &mut SessionContext<'_>) {
+        if self.avoids_open_backend(context) {
+            return;
+        }
         if self.is_given_up(place, context) {
             let why = "connection failed: this proxy cannot reach the backend";
             // A listener's own backends stand in for each other.

@@ -15,6 +15,7 @@
 //! | `report` | the log, the metrics and the list of failures |
 //! | `outcome` | what the login adds to the verdict of the tier |
 //! | `password` | the turn at the password check, and the question to the auth service |
+//! | `password_test` | the wait for the test of a new backend, and the refusal at one that accepts a wrong password |
 //! | `handshake` | the bytes of a TLS handshake that wait for the CPU |
 //! | `route` | the backend, port and STARTTLS that follow from the settings and the auth service |
 //! | `backend_queue` | the turn at a busy backend |
@@ -27,6 +28,7 @@ mod drive;
 mod handshake;
 mod outcome;
 mod password;
+mod password_test;
 mod place;
 mod queue_time;
 mod report;

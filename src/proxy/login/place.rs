@@ -74,7 +74,8 @@ impl Login {
                 let backend = self.backend.as_ref();
                 match backend.is_none_or(|backend| has_closed(context.io.fd(backend.sock))) {
                     true => self.backend_ended(None, context),
-                    false => self.claim(context),
+                    false if self.entered.is_some() => self.claim(context),
+                    false => self.backend_accepted(context),
                 }
             }
         }
@@ -244,6 +245,9 @@ impl Login {
     /// The backend has accepted the user.
     pub(super) fn backend_accepted(&mut self, context: &mut SessionContext<'_>) {
         self.password.step_aside();
+        if !self.passes_password_test(context) {
+            return;
+        }
         let most = self.client.service.config.mail_max_userip_connections;
         let client = self.client_ip();
         let user = self.user_hash(context.placement);

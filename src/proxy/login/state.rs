@@ -57,7 +57,7 @@ pub(super) enum Undecided {
     Place,
     /// Whether this is still the user's backend, now that a move would find the login.
     Confirmation(Destination),
-    /// Whether the user, whom the backend has accepted, may stay there.
+    /// Whether the user, whom the backend has accepted, may stay there, or whether that backend checks passwords.
     Claim,
 }
 
@@ -94,6 +94,8 @@ pub(crate) struct Login {
     pub(super) has_backend_error: bool,
     /// The last connect has failed for a lack of this host, such as of source ports.
     pub(super) lacks_socket: bool,
+    /// `homing check --login` has announced the connection.
+    pub(super) is_test: bool,
     /// `Some` if an operator traces any user: this may turn out to be that one.
     pub(super) trace: Option<Box<LoginTrace>>,
 }
@@ -113,6 +115,7 @@ impl Login {
     ) -> io::Result<Box<Login>> {
         let has_tls = service.implicit_tls;
         let protection = protection(&service.config, &peer, has_tls);
+        let is_test = peer.is_test;
         let mut origin = origin(peer, &service.config);
         origin.certificate = before_handshake(service.client_certificate);
         let policy = Arc::clone(&service.policy);
@@ -140,6 +143,7 @@ impl Login {
             has_waited_for_move: false,
             has_backend_error: false,
             lacks_socket: false,
+            is_test,
         }))
     }
 

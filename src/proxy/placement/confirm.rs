@@ -69,6 +69,7 @@ mod tests {
             snapshot: user_table.cache(),
             user_table,
             hasher: Default::default(),
+            password_tests: Default::default(),
             registry: Arc::default(),
             secured: Arc::default(),
             renamed_left: 0,

@@ -22,6 +22,7 @@ use homing_mail::session::Destination;
 
 use self::user_hasher::UserHasher;
 use crate::backend::link::BackendLink;
+use crate::backend::password_tests::records::{TestResults, TestedServer};
 use crate::backend::secured::{Secured, ServerRole};
 use crate::messages::upgrade::Succession;
 use crate::registry::{LiveSession, Registry, SessionInfo, UserPlaces};
@@ -51,6 +52,7 @@ pub(super) struct Placement {
     user_table: Arc<UserTable>,
     snapshot: SnapshotCache,
     hasher: UserHasher,
+    password_tests: TestResults,
     registry: Arc<Registry>,
     secured: Arc<Secured>,
     /// How many more sessions may be found renamed in this round.
@@ -84,6 +86,7 @@ impl Placement {
             snapshot: user_table.cache(),
             user_table: Arc::clone(user_table),
             hasher: UserHasher::default(),
+            password_tests: TestResults::default(),
             registry: Arc::clone(&link.registry),
             secured: Arc::clone(&link.secured),
             renamed_left: MOST_RENAMED,
@@ -317,6 +320,13 @@ impl Placement {
     #[inline]
     pub fn has_suspensions(&mut self) -> bool {
         self.snapshot.load().records.count(RecordKind::Suspension) > 0
+    }
+
+    /// Whether a server has rejected a wrong password. `None`: no test has a result yet.
+    #[inline]
+    pub fn checks_passwords(&mut self, server: TestedServer) -> Option<bool> {
+        let records = &self.snapshot.load().records;
+        self.password_tests.checks_passwords(server, records)
     }
 
     /// Whether an operator has suspended this name. See [`closes_account`].

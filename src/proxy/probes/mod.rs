@@ -1,5 +1,5 @@
-//! Periodic work in three threads: `mail-probe` keeps what the listeners offer up to date, `mail-tls` checks TLS, and
-//! `mail-reload` follows the files of CAs and CRLs.
+//! Periodic work in four threads: `mail-probe` keeps what the listeners offer up to date, `mail-tls` checks TLS,
+//! `mail-passwords` sees that backends check passwords, and `mail-reload` follows the files of CAs and CRLs.
 //!
 //! | module | what it does |
 //! |---|---|
@@ -11,6 +11,7 @@
 //! | `auth_offers` | what Dovecot's auth offers clients |
 //! | `utf8_offers` | whether the backends have SMTPUTF8 in LMTP |
 //! | `new_backend` | the probe before `backend add` |
+//! | `wrong_passwords` | the thread `mail-passwords`, and its logins |
 //! | `reloads` | the thread `mail-reload` |
 
 mod auth_offers;
@@ -22,6 +23,7 @@ mod reloads;
 mod targets;
 mod tls_checks;
 mod utf8_offers;
+mod wrong_passwords;
 
 use std::io;
 use std::sync::Arc;
@@ -37,6 +39,7 @@ use capabilities::CapabilityProbes;
 use reloads::Reloads;
 use targets::Targets;
 use tls_checks::TlsChecks;
+use wrong_passwords::WrongPasswords;
 
 /// The threads that probe backends and reload CAs. They end soon after this is dropped.
 pub(crate) struct ProbeThreads {
@@ -55,6 +58,13 @@ impl ProbeThreads {
         let (stop, stopped) = bounded(0);
         let checks_stopped = stopped.clone();
         let reloads_stopped = stopped.clone();
+        let wrong_passwords = WrongPasswords {
+            user_table: Arc::clone(user_table),
+            listeners: Arc::clone(listeners),
+            secured: Arc::clone(&secured),
+            proxy: Arc::clone(proxy),
+        };
+        wrong_passwords.start(stopped.clone())?;
         let targets = Targets::new(user_table, listeners);
         let probes =
             CapabilityProbes::new(targets, Arc::clone(listeners), secured, Arc::clone(proxy));

@@ -12,6 +12,7 @@ pub mod login_methods;
 pub mod mail_auth;
 pub mod mail_proxy;
 pub mod nginx;
+pub mod password_test;
 pub mod postfix_beside_dovecot;
 pub mod refusals;
 pub mod slow_phones;

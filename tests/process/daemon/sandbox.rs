@@ -54,7 +54,7 @@ fn result(log: &impl Fn() -> String, thread: &str, what: &str) -> String {
 }
 
 /// Each kind of thread that reads from the network; whether it may call `open` at all; whether it has a ring.
-const THREADS: [(&str, bool, bool); 12] = [
+const THREADS: [(&str, bool, bool); 13] = [
     ("mail-0", false, true),
     ("mail-1", false, true),
     ("serve-0", false, true),
@@ -64,6 +64,7 @@ const THREADS: [(&str, bool, bool); 12] = [
     ("sessions", false, true),
     ("http", true, false),
     ("mail-probe", false, false),
+    ("mail-passwords", false, false),
     ("mail-reload", true, false),
     ("mail-tls", false, false),
     ("mail-spool", true, false),

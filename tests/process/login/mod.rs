@@ -12,6 +12,7 @@ pub mod late_greetings;
 pub mod load_balancers;
 pub mod mechanisms;
 pub mod nginx_stacks;
+pub mod password_test;
 pub mod protocols;
 pub mod proxy_in_front;
 pub mod tags;

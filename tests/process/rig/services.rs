@@ -87,6 +87,15 @@ pub const SUBMISSION: Spoken = Spoken {
     quit: "QUIT",
 };
 
+/// Submission with a backend that accepts any password.
+pub const OPEN_SUBMISSION: Spoken = Spoken {
+    answer: |line| match line.split(' ').next() {
+        Some("AUTH") => "235 2.7.0 anybody".into(),
+        _ => (SUBMISSION.answer)(line),
+    },
+    ..SUBMISSION
+};
+
 pub const MANAGESIEVE: Spoken = Spoken {
     name: "managesieve",
     greeting: "\"IMPLEMENTATION\" \"a test\"\r\n\"SIEVE\" \"fileinto vacation\"\r\n\"SASL\" \"PLAIN\"\r\nOK\r\n",

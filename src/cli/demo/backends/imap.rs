@@ -2,6 +2,8 @@
 
 use std::io;
 
+use homing_mail::wrong_password::PREFIX;
+
 use super::peer::{MAX_MAIL, Peer};
 
 const OFFER: &str = "IMAP4rev1 SASL-IR ID";
@@ -42,6 +44,12 @@ pub(super) fn serve(peer: &mut Peer) -> io::Result<()> {
                 String::new()
             }
             "LOGIN" => {
+                if has_wrong_password(&line) {
+                    peer.say(&format!(
+                        "{tag} NO [AUTHENTICATIONFAILED] Wrong password.\r\n"
+                    ))?;
+                    continue;
+                }
                 user = words.next().unwrap_or_default().replace('"', "");
                 peer.log_in(&user);
                 String::new()
@@ -54,6 +62,12 @@ pub(super) fn serve(peer: &mut Peer) -> io::Result<()> {
         };
         peer.say(&format!("{untagged}{tag} OK Done.\r\n"))?;
     }
+}
+
+/// Whether a LOGIN has the password by which a proxy tests its backends.
+fn has_wrong_password(line: &str) -> bool {
+    let password = line.split_whitespace().next_back().unwrap_or_default();
+    password.trim_start_matches('"').starts_with(PREFIX)
 }
 
 fn fetch(peer: &Peer, user: &str) -> String {

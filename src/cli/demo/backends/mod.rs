@@ -1,4 +1,5 @@
-//! The built-in backends: small IMAP and LMTP servers that accept any password, and can crash on demand.
+//! The built-in backends: small IMAP and LMTP servers that can crash on demand. They accept any password that does not
+//! begin with `wrong-`.
 //!
 //! | module | what |
 //! |---|---|

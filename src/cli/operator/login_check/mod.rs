@@ -41,6 +41,7 @@ use homing_core::words::counted;
 use homing_daemon::start::faults;
 use homing_mail::Secret;
 use homing_mail::sasl::{Credentials, Mechanism};
+use homing_mail::wrong_password::wrong_password;
 use homing_os::random;
 use homing_settings::Config;
 use homing_settings::files::read_password;
@@ -163,7 +164,7 @@ fn credentials(user: &str, password: &[u8]) -> Result<[Credentials; 2], Failure>
         Credentials::of_password(Mechanism::Plain, b"", user.as_bytes(), password)
             .ok_or_else(|| Failure::usage(invalid))
     };
-    let wrong = format!("wrong-{:016x}", random::seed());
+    let wrong = wrong_password(random::seed());
     Ok([with(password)?, with(wrong.as_bytes())?])
 }
 

@@ -2,6 +2,7 @@
 
 use super::connection::MailError;
 use homing_mail::Refusal;
+use homing_mail::wrong_password::WrongPasswordResult;
 
 /// The result of one check. The worst is the greatest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,10 +38,15 @@ impl Verdict {
     /// The verdict for a login with a wrong password. A rejection for another reason, such as a limit, does not show
     /// that the password was checked.
     pub fn of_wrong_password(login: &Result<(), MailError>) -> Verdict {
-        match login {
-            Ok(()) => Verdict::Failed,
-            Err(MailError::Refused(Refusal::Credentials, _)) => Verdict::Passed,
-            Err(_) => Verdict::Unknown,
+        let result = match login {
+            Ok(()) => WrongPasswordResult::Accepted,
+            Err(MailError::Refused(refusal, _)) => WrongPasswordResult::of_refusal(refusal),
+            Err(_) => WrongPasswordResult::Unclear,
+        };
+        match result {
+            WrongPasswordResult::Accepted => Verdict::Failed,
+            WrongPasswordResult::Rejected => Verdict::Passed,
+            WrongPasswordResult::Unclear => Verdict::Unknown,
         }
     }
 }

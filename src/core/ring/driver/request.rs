@@ -32,6 +32,9 @@ impl Ticket {
     /// Tickets from here on belong to the host names of backends, or to health.
     pub const FIRST_OF_HOST_NAMES: Ticket = Ticket(1 << 63);
 
+    /// The ticket of all requests whose answer nobody waits for. The tickets of operators never get so high.
+    pub const UNAWAITED: Ticket = Ticket(Ticket::FIRST_OF_HOST_NAMES.0 - 1);
+
     pub(crate) fn asker(self) -> Asker {
         match self >= Ticket::FIRST_OF_HEALTH {
             true => Asker::Health,

@@ -281,6 +281,11 @@ impl PeerConnection {
         self.version.level > RingLevel::Dovecot
     }
 
+    /// Whether the peer lacks some of this release's extensions, or has not said VERSION yet.
+    pub fn is_older(&self) -> bool {
+        self.version.level < RingLevel::OWN
+    }
+
     /// Whether a line for all members but `except` goes to it.
     pub fn is_other_than(&self, except: Option<MemberId>) -> bool {
         except.is_none() || self.member != except
