@@ -95,6 +95,8 @@ pub enum Message {
     Rank(Sender<usize>),
     /// Send where we stand.
     RingView(Sender<RingView>),
+    /// Send when a roll call has gone round the ring, behind all lines so far.
+    RollCall(Sender<()>),
     /// The process ends: say goodbye.
     Leave,
 }

@@ -11,7 +11,7 @@
 //! | `own_kicks` | kicks at Homing's own proxy |
 //! | `permit` | how long the mail threads may relay |
 //! | `promote_command` | runs the command that promotes a pair's storage |
-//! | `record_ring` | takes the records of the tests with a wrong password |
+//! | `record_ring` | the records and roll calls of the tests with a wrong password |
 //! | `secure` | where TLS stands between sockets and machine |
 //! | `splits` | the lines about proxies that are not reached |
 //! | [`ring_thread`] | the thread |
@@ -53,6 +53,7 @@ use commands::Commands;
 pub use driver::{Driver, Machine, limits, standbys};
 use log::Log;
 use permit::PermitKeeper;
+use record_ring::AwaitedRollCalls;
 use splits::SplitLog;
 use tcp::RingSocket;
 
@@ -167,6 +168,7 @@ pub struct RingIo<M> {
     health: Option<Arc<HealthHandle>>,
     /// Backends that operators are having removed.
     removals: Vec<(Ticket, BackendId)>,
+    roll_calls: AwaitedRollCalls,
     /// When to look at the end of our certificate again. The start has looked.
     next_look: Mono,
 }
@@ -191,6 +193,7 @@ impl<M: Machine> RingIo<M> {
         let now = now();
         Ok(RingIo {
             removals: Vec::new(),
+            roll_calls: AwaitedRollCalls::default(),
             next_look: now.mono.after(secure::LOOK_EVERY),
             machine,
             own,
@@ -542,6 +545,7 @@ impl<M: Machine> RingIo<M> {
             Output::SaveVotes(serial, votes) => self.votes.save(serial, *votes),
             Output::Wake(key) => self.woken.push(key),
             Output::Answer(Ticket::UNAWAITED, _) => {}
+            Output::Answer(ticket, _) if self.roll_calls.has(ticket) => self.roll_calls.end(ticket),
             Output::Answer(ticket, answer) => {
                 self.note_removal(ticket);
                 match &self.health {

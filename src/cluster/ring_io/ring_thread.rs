@@ -422,6 +422,9 @@ impl<M: Machine> RingIo<M> {
                     // As above.
                     let _ = sender.try_send(self.view());
                 }
+                Message::RollCall(sender) => {
+                    requests.push((self.roll_calls.add(sender), Request::Confirmations));
+                }
                 Message::Leave => self.left = true,
             }
         }

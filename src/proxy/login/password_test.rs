@@ -11,7 +11,7 @@ use crate::backend::password_tests::records::{Account, TestedServer};
 use crate::thread::context::SessionContext;
 
 /// A backend without a check accepts a wrong password as fast as it has accepted the login, and a sound one delays its
-/// rejection. So a login waits for twice its own time, and for this long: the claims take a third of it.
+/// rejection. So a login waits for twice its own time, and for this long: the claims go round the ring first.
 const LEAST_PATIENCE: Duration = Duration::from_millis(750);
 /// The longest wait. It is too short to count as a slow login.
 const MOST_PATIENCE: Duration = Duration::from_secs(3);

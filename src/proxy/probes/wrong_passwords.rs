@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use crossbeam::channel::{Receiver, select, unbounded};
 use homing_core::records::{RecordChange, Records};
+use homing_core::ring::RingView;
 use homing_dial::backend::{ProxyHeader, UpstreamError, inquire_all};
 use homing_mail::origin::{Hello, Origin};
 use homing_mail::session::Destination;
@@ -35,7 +36,7 @@ use crate::origin::{Peer, origin};
 
 /// How often the records are searched for a test that is due again.
 const SCAN_INTERVAL: Duration = Duration::from_secs(2);
-/// The time for a claim to reach any proxy, and for that proxy's own claim to come back. A hop takes up to 10 ms.
+/// Without a roll call: the time for a claim to reach any proxy, and for that proxy's own claim to come back.
 const CLAIM_TIME: Duration = Duration::from_millis(250);
 /// How often, and how many times, a test looks whether the ring thread has taken its change.
 const RECORD_POLL: Duration = Duration::from_millis(5);
@@ -116,20 +117,14 @@ impl WrongPasswords {
         else {
             return false;
         };
-        let proxies = view.proxies.len();
-        let claim_time = if proxies > 1 {
-            CLAIM_TIME
-        } else {
-            Duration::ZERO
-        };
         match test.server.state(&self.records()) {
             Some(TestState::Rejects) => {}
             Some(TestState::Accepts { login, .. }) if login == test.login => {
-                self.test_again(test, claim_time, ring);
+                self.test_again(test, ring, &view);
             }
             Some(TestState::Accepts { .. }) => {}
             // Proxies behind that neighbour would not learn of the account, and might use it too.
-            _ if view.has_older_neighbour && proxies > ALL_NEIGHBOURS => {
+            _ if view.has_older_neighbour && view.proxies.len() > ALL_NEIGHBOURS => {
                 static LOGGED: Once = Once::new();
                 LOGGED.call_once(|| {
                     tracing::info!(
@@ -140,9 +135,9 @@ impl WrongPasswords {
                 return false;
             }
             Some(TestState::Begun { tries, .. }) => {
-                return self.test_first(test, tries.saturating_add(1), claim_time, ring);
+                return self.test_first(test, tries.saturating_add(1), ring, &view);
             }
-            None => return self.test_first(test, 1, claim_time, ring),
+            None => return self.test_first(test, 1, ring, &view),
         }
         true
     }
@@ -152,8 +147,8 @@ impl WrongPasswords {
         &self,
         test: &PasswordTest,
         tries: u32,
-        claim_time: Duration,
         ring: &dyn RecordRing,
+        view: &RingView,
     ) -> bool {
         let (server, account) = (test.server, test.account);
         if account.is_used(&self.records()) {
@@ -163,7 +158,7 @@ impl WrongPasswords {
         let begun = TestState::Begun { claim, tries };
         let claims = [account.change(Some(claim)), server.change(Some(&begun))];
         self.write(claims, ring);
-        sleep(claim_time);
+        wait_for_other_claims(ring, view);
         let records = self.records();
         if !account.has_claim(claim, &records) {
             return true;
@@ -209,12 +204,12 @@ impl WrongPasswords {
     /// A rejection is no pass: the account may be gone, or be a name that a stranger has made up. The server becomes
     /// untested, so its next login decides. So it does after any failure that must not be repeated each minute, or that
     /// may last because the operator has switched the protocol off.
-    fn test_again(&self, test: &PasswordTest, claim_time: Duration, ring: &dyn RecordRing) {
+    fn test_again(&self, test: &PasswordTest, ring: &dyn RecordRing, view: &RingView) {
         let (server, login) = (test.server, test.login.clone());
         let claim = Claim(random::seed());
         let claimed = TestState::Accepts { claim, login };
         self.write([server.change(Some(&claimed))], ring);
-        sleep(claim_time);
+        wait_for_other_claims(ring, view);
         if server.state(&self.records()) != Some(claimed) {
             return;
         }
@@ -295,6 +290,15 @@ impl WrongPasswords {
             may_have_counted: dialogue.is_some_and(|mut dialogue| dialogue.may_have_counted()),
             is_port_closed,
         }
+    }
+}
+
+/// Waits until this proxy has each claim that was made in ignorance of its own.
+fn wait_for_other_claims(ring: &dyn RecordRing, view: &RingView) {
+    if view.has_older_neighbour {
+        sleep(CLAIM_TIME);
+    } else if !view.neighbours.is_empty() {
+        ring.wait_for_roll_call();
     }
 }
 

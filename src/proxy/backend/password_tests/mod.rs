@@ -34,6 +34,10 @@ pub trait RecordRing: Send + Sync {
     /// Sets or lifts a record at all proxies. A later snapshot shows it.
     fn change(&self, change: RecordChange);
 
+    /// Waits, for some seconds at most, until a line has gone round the ring behind this proxy's changes. Each record
+    /// that another proxy has set before it knew of them has arrived then.
+    fn wait_for_roll_call(&self);
+
     /// Waits for the ring's state. `None`: its thread does not answer.
     fn view(&self) -> Option<RingView>;
 }
