@@ -73,12 +73,16 @@ fn log_in_honestly(tier: &Tier<Dovecot>, shift: usize) {
     }
 }
 
-/// Wrong passwords that backends have had: for ann, and from [`OFFICE`].
+/// Wrong passwords that backends have had: for ann, and from [`OFFICE`]. Homing's own test is no guess, and
+/// comes from a network in which no attacker is.
 fn guesses(tier: &Tier<Dovecot>) -> [usize; 2] {
     let log: String = tier.backends.iter().map(Dovecot::log_text).collect();
     ["user=<ann>", OFFICE].map(|text| {
         let is_it = |line: &&str| line.contains("auth failed") && line.contains(text);
-        log.lines().filter(is_it).count()
+        let failures = log.lines().filter(is_it);
+        failures
+            .filter(|line| !line.contains("rip=192.0.2."))
+            .count()
     })
 }
 
