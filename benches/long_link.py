@@ -207,7 +207,8 @@ def measure(layout: Layout, hosts: dict[str, Host], builds: list[Target], rounds
     """All proxies run at the same time and work in turns."""
     found: Measured = collections.defaultdict(lambda: collections.defaultdict(list))
     addresses = {DIRECT.name: layout.backend}
-    text = f'login_plain_networks = "{layout.client}"' + proxy_rig.HOMING.replace("{backends}", layout.backend)
+    text = f'login_plain_networks = "{layout.client}"\nmail_backends_without_tls = "{layout.backend}"'
+    text += proxy_rig.HOMING.replace("{backends}", layout.backend)
     with contextlib.ExitStack() as stack:
         stack.enter_context(backend(hosts[layout.backend], layout.backend))
         hosts[NEAR].enter()

@@ -51,4 +51,7 @@ pub struct ProbedPort {
     pub protocol: String,
     /// Why it has failed; null: it has passed.
     pub error: Option<String>,
+    /// It has failed for want of TLS, or of a trusted certificate.
+    #[serde(default, rename = "untrusted")]
+    pub is_untrusted: bool,
 }

@@ -244,14 +244,12 @@ fn of_backends(config: &Config, findings: &mut Findings) {
             format!("mail_backend_tls = \"auto\"{place}"),
         );
         findings.add(
-            !own.verifies_backends(),
+            !own.ssl_client_require_valid_cert,
             format!("certificates of the backends{whose} are not verified: a man in the middle can read passwords"),
-            format!("ssl_client_ca_file = \"/etc/homing/backend-ca.pem\"{place}"),
+            format!("ssl_client_require_valid_cert = true{place}, after `homing backend trust`"),
         );
         findings.add(
-            !own.mail_backends_without_tls
-                .iter()
-                .all(|backend| backend.default_locator().is_loopback()),
+            own.mail_backends_without_tls.goes_beyond_loopback(),
             format!("some backends{whose} may get passwords in clear text"),
             format!("mail_backends_without_tls = []{place}"),
         );
@@ -260,14 +258,14 @@ fn of_backends(config: &Config, findings: &mut Findings) {
 
 fn of_checks(config: &Config, findings: &mut Findings) {
     for check in config.health_checks.iter().filter(|it| it.user.is_some()) {
-        let (name, has_tls) = (&check.name, check.tls != CheckTls::No);
+        let is_plain = check.tls == CheckTls::No && !check.tls_follows_logins;
         findings.add(
-            !has_tls || !check.tls_verify || check.tls_ca.is_none(),
-            format!("the health check {name} sends its password without verified TLS"),
-            match has_tls {
-                true => "tls_ca = \"/etc/homing/backend-ca.pem\", with tls_verify = true",
-                false => "tls = \"starttls\", with tls_ca",
-            },
+            is_plain || !check.tls_verify,
+            format!(
+                "the health check {} sends its password without verified TLS",
+                check.name
+            ),
+            "remove tls and tls_verify from its table: it then reaches backends as logins do",
         );
     }
 }
@@ -413,6 +411,7 @@ fn trusted_files(config: &Config, pairs: &[Certificate]) -> BTreeSet<PathBuf> {
         config.http_tls_cert.clone(),
         config.username_alias_file.clone(),
         config.state_path.clone(),
+        config.pin_file.clone(),
         map,
     ];
     let others = single.into_iter().chain(backends).chain(checks).flatten();

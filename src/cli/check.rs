@@ -16,6 +16,7 @@ use homing_daemon::preflight::Exit;
 use homing_daemon::start::direct::AS_ROOT;
 use homing_daemon::start::faults::{self, Fault, Subject};
 use homing_daemon::start::{refuse, ring};
+use homing_daemon::upgrade::steps::missing_steps;
 use homing_mail::routed::RoutedProtocol;
 use homing_os::privileges::{self, Account};
 use homing_settings::mail::{asks_dovecot, serves_mail};
@@ -45,6 +46,10 @@ pub(super) struct CheckArgs {
     /// Also list what a security audit would object to, and fail if there is anything.
     #[arg(long, conflicts_with = "can_start")]
     security: bool,
+    /// Also try every backend and relay without a password, list the steps that the site needs before this program can
+    /// take over, and fail if there are any.
+    #[arg(long, conflicts_with = "can_start")]
+    upgrade: bool,
     /// Also compare this host's limits with this many clients at a time, and fail if one is too low.
     #[arg(long, value_name = "COUNT", conflicts_with = "can_start", value_parser = clap::value_parser!(u64).range(1..=MAX_CLIENTS))]
     clients: Option<u64>,
@@ -204,11 +209,12 @@ fn conclude(settings: &Config, file: &Path, args: &CheckArgs) -> ExitCode {
     let listeners = counted(settings.listener_tables, "listener");
     println!("{}: valid, {backends}, {listeners}", file.display());
     let is_secure = !args.security || passes_audit(settings, file);
+    let is_prepared = !args.upgrade || needs_no_step(settings, file);
     let has_room = args
         .clients
         .is_none_or(|clients| has_room(clients, settings));
     let of_logins = check_logins(&args.login, settings, file);
-    match is_secure && has_room {
+    match is_secure && is_prepared && has_room {
         true => of_logins,
         false => ExitCode::from(Exit::Config.code()),
     }
@@ -224,6 +230,21 @@ fn passes_audit(settings: &Config, file: &Path) -> bool {
         count => eprintln!("homing: {}", counted(count, "security finding")),
     }
     findings.is_empty()
+}
+
+fn needs_no_step(settings: &Config, file: &Path) -> bool {
+    let steps = missing_steps(settings).inspect_err(|error| eprintln!("homing: {error}"));
+    let Ok(steps) = steps else {
+        return false;
+    };
+    for step in &steps {
+        println!("step: {step}");
+    }
+    match steps.len() {
+        0 => println!("{}: no step is missing", file.display()),
+        count => eprintln!("homing: {} missing", counted(count, "step")),
+    }
+    steps.is_empty()
 }
 
 fn has_room(clients: u64, settings: &Config) -> bool {

@@ -137,7 +137,7 @@ enum Command {
 /// The file that the packaged service reads.
 const SERVICE_CONFIG: &str = "/etc/homing/homing.toml";
 
-#[derive(Args)]
+#[derive(Args, Debug)]
 struct ConfigArgs {
     /// Configuration file.
     #[arg(long, short, default_value = SERVICE_CONFIG)]

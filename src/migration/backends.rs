@@ -134,7 +134,7 @@ impl<'t> Caller<'t> {
             id,
             tag: tag.into(),
             address,
-            logins_need_tls: self.access.logins_need_tls(id, tag, route),
+            logins_need_tls: self.access.logins_need_tls(id, tag, route, &snapshot),
             doveadm,
             login: MigrationLogin::read(self.access.config(tag))
                 .map_err(|error| failure(&error.to_string()))?,

@@ -110,7 +110,7 @@ impl Channel {
         self.send(Kind::Hello, &hello(), &[])
     }
 
-    /// Hears who the other one is.
+    /// Hears who the other one is, and what it can do.
     ///
     /// # Errors
     /// It is none of us, of another version, or too old.

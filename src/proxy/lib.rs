@@ -76,7 +76,8 @@ pub use listen::maintenance;
 pub use listen::test_logins::TestLoginError;
 pub use mail_proxy::MailProxy;
 pub use metrics::{counts, login_times};
-pub use probes::new_backend::NewBackend;
+pub use probes::port_checks::Server;
+pub use probes::survey::{PortTrust, SurveyError, SurveyedPort, survey};
 pub use upgrade::SessionTransfer;
 
 use std::io;
@@ -184,18 +185,15 @@ impl MailThreads {
         spawn: SpawnMail,
     ) -> io::Result<MailThreads> {
         let registry = &proxy.registry;
-        let shared = services
-            .as_ref()
-            .map(|it| (it.secured.clone(), it.penalties.clone()));
-        let (secured, penalties) = shared.unwrap_or_default();
+        let penalties = services.as_ref().map(|it| it.penalties.clone());
         let link = ThreadLink {
             thread: services.as_ref().map_or(0, |_| cores),
             commands: Arc::new(Mailbox::new()?),
             queues: Arc::default(),
             proxy: Arc::clone(proxy),
             registry: Arc::clone(registry),
-            secured,
-            penalties,
+            secured: backend::secured::Secured,
+            penalties: penalties.unwrap_or_default(),
             turns: Arc::clone(&registry.login_turns),
             succession: Arc::default(),
         };
@@ -211,9 +209,7 @@ impl MailThreads {
         let limit = services.as_ref().map(|it| it.limit);
         let (mailboxes, threads) = start_workers(&link, limit, user_table, spawn)?;
         let access = match &services {
-            Some(services) => {
-                DoveadmAccess::new(&services.link, &services.doveadm, &services.secured)
-            }
+            Some(services) => DoveadmAccess::new(&services.link, &services.doveadm),
             None => DoveadmAccess::read(&user_table.config().current()),
         };
         proxy.backend_kicks.configure(access, registry);
@@ -222,9 +218,9 @@ impl MailThreads {
         if let Some(listeners) = &listeners {
             proxy.presence.attach(listeners);
         }
-        let probes = listeners.as_ref().map(|listeners| {
-            ProbeThreads::start(user_table, listeners, Arc::clone(&link.secured), proxy)
-        });
+        let probes = listeners
+            .as_ref()
+            .map(|listeners| ProbeThreads::start(user_table, listeners, proxy));
         Ok(MailThreads {
             listeners,
             probes: Mutex::new(probes.transpose()?),
@@ -312,7 +308,7 @@ impl MailThreads {
     pub fn reloaded(&self, config: Arc<Config>, files: ProxyFiles) {
         let turns = &self.link.proxy.backend_turns;
         turns.set_limit(config.mail_backend_max_logins);
-        let access = DoveadmAccess::new(&files.link, &files.doveadm, &self.link.secured);
+        let access = DoveadmAccess::new(&files.link, &files.doveadm);
         self.link
             .proxy
             .backend_kicks
@@ -474,7 +470,6 @@ impl MailThreads {
                 tracing::error!("a thread of the mail proxy ended with an error");
             }
         }
-        self.link.secured.save_last();
         let duplicates = self.link.proxy.routed.duplicates() - reported;
         routed::save_duplicates(duplicates, &self.config.load());
     }
@@ -520,7 +515,7 @@ impl Transfer for MailThreads {
             penalties,
             // Sessions go in frames of their own.
             registry: _,
-            // A file in the state folder has the list.
+            // It has no state.
             secured: _,
             // The new process has its own.
             thread: _,

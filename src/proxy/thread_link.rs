@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | in | configuration | [`crate::config::Served`], one for each listener |
 //! | in | commands | [`ThreadCommand`] |
-//! | out | events: a session begins, a backend is silent or has had TLS, a password is wrong | [`ThreadLink`] |
+//! | out | events: a session begins, a backend is silent, a password is wrong | [`ThreadLink`] |
 //! | out | counters | [`Counts`] |
 //!
 //! Only the snapshot and the user table are read directly, by `placement`.
@@ -35,8 +35,8 @@ pub(crate) struct ThreadLink {
     pub queues: Arc<OnceLock<Vec<CommandQueue>>>,
     pub proxy: Arc<MailProxy>,
     pub registry: Arc<Registry>,
-    /// Which backends have had TLS.
-    pub secured: Arc<Secured>,
+    /// Takes what logins report of their TLS.
+    pub secured: Secured,
     pub penalties: Arc<SharedPenalties>,
     /// How many logins wait for a backend.
     pub turns: Arc<LoginTurns>,

@@ -27,11 +27,11 @@ use super::tier::placement_rules::{RuleScope, hash_meaning};
 use super::tier::user_map::{self, UserMapSource};
 use super::tier::{named_backends, named_proxies};
 use super::{
-    BackendTls, BruteForce, ConfiguredBackend, FlushUri, HealthCheck, IoDriver, KickService,
-    Listener, LogFormat, MinProtocol, SslOptions, TagSettings, TlsList, TlsRecords, UsernameField,
+    BackendList, BackendTls, BruteForce, ConfiguredBackend, FlushUri, HealthCheck, IoDriver,
+    KickService, Listener, LogFormat, MinProtocol, SslOptions, TagSettings, TlsList, TlsRecords,
+    UsernameField,
 };
 use homing_core::placement_rules::meaning;
-use homing_wire::identity::BackendId;
 
 const FLUSH_TARGETS: &str = "unix:PATH, tcp:HOST:PORT or exec:PROGRAM";
 const PEM_FILES: &str = "absolute paths, each optionally with * wildcards";
@@ -218,17 +218,21 @@ declare_settings! {
     /// must be able to read it.
     ssl_client_key_file: Option<PathBuf> = "", Live, per_tag();
 
-    /// File with the CAs that the proxy trusts for the certificates of backends. With it a backend gets no
-    /// password without TLS and a valid certificate, unless mail_backend_tls is none. Changed files are used within
-    /// seconds. Without it, and without ssl_client_ca_dir, certificates of backends are not verified.
+    /// File with the CAs that the proxy trusts for the certificates of backends and of an auth server. Changed files
+    /// are used within seconds. Without it, and without ssl_client_ca_dir, the system's CAs apply. Keys that
+    /// `homing backend trust` has pinned are trusted in both cases.
     ssl_client_ca_file: Option<PathBuf> = "", Live, per_tag();
 
     /// Directory of such files, as /etc/ssl/certs. May be set beside ssl_client_ca_file.
     ssl_client_ca_dir: Option<PathBuf> = "", Live, per_tag();
 
-    /// When TLS with a backend begins. auto: with the first byte at the ports 993, 995 and 465, elsewhere by STARTTLS if
-    /// the backend offers it. starttls: by STARTTLS, or the login fails. implicit: with the first byte at every port.
-    /// none: never. The fields ssl and starttls of Dovecot's auth come first.
+    /// Whether a backend needs a certificate from a trusted CA, or a pinned key. With no, any server at its address gets
+    /// passwords and mail. An auth server is always verified.
+    ssl_client_require_valid_cert: bool = "yes", Live, per_tag();
+
+    /// When TLS with a backend begins. auto: with the first byte at the ports 993, 995 and 465, elsewhere by STARTTLS,
+    /// which a backend on another machine must offer. starttls: by STARTTLS, which every backend must offer. implicit:
+    /// with the first byte at every port. none: never. The fields ssl and starttls of Dovecot's auth come first.
     mail_backend_tls: BackendTls = "auto", Live, per_tag();
 
     /// The host name that the certificates of all backends must have. Empty: each its own host name as in
@@ -347,10 +351,11 @@ declare_settings! {
     login_source_ips: Vec<IpAddr> = "" by resolve, Live,
         accepting("addresses and host names, the first optionally prefixed with ?");
 
-    /// Addresses of backends that may be used without TLS. Any other backend that has once offered TLS gets no password
-    /// without it, also after a restart if there is a state_path or a STATE_DIRECTORY, which the packages set; with
-    /// ssl_client_ca_file all others need TLS.
-    mail_backends_without_tls: Vec<BackendId> = "", Live, accepting("addresses or name:HOST"), per_tag();
+    /// Backends that get passwords and mail in clear text if they offer no STARTTLS. Their certificates are verified
+    /// only if ssl_client_ca_file or ssl_client_ca_dir is set. With a port, as in 10.2.0.0/24:24, an item covers only
+    /// that port.
+    mail_backends_without_tls: BackendList = "", Live, per_tag(),
+        accepting("address, first-last, network or name:HOST, each optionally with :port");
 
     /// Networks in which many people share an address: webmail, a campus, a carrier. They are exempt from bans,
     /// from limits per address, and from the growing delay against brute force.

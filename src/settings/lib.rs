@@ -9,8 +9,8 @@
 //! | `loading` | [`load`]: a TOML file to [`Config`], or everything that is wrong with it; [`text_file`] |
 //! | `listening` | the `[[listener]]` tables, the kinds of listeners, and each with its socket: [`bound_listener`] |
 //! | `tier` | proxies, backends and tags: [`health`], [`network`], [`user_map`] |
-//! | `proxy` | what only the mail proxy needs: [`mail`], [`mail_auth`], the policy for TLS |
-//! | [`files`] | the files that the settings name: passwords, aliases, the state folder |
+//! | `proxy` | what only the mail proxy needs: [`mail`], [`mail_auth`], [`backend_tls`], the policy for TLS |
+//! | [`files`] | the files that the settings name: passwords, aliases, pins, the state folder |
 //! | `shared` | the configuration in force, which all threads read |
 //! | [`mod@diff`] | what a reload would change, and whether it can |
 //! | `in_force` | a configuration as rows, for operators |
@@ -35,12 +35,13 @@ mod tier;
 pub use grammar::{address, kinds, log_level};
 pub use listening::bound_listener;
 pub use loading::text_file;
-pub use proxy::{mail, mail_auth};
+pub use proxy::{backend_tls, mail, mail_auth};
 pub use schema::table;
 pub use tier::{health, network, user_map};
 
 pub use config::{Config, key};
 pub use diff::{Change, diff, diff_in_ring};
+pub use grammar::backend_list::BackendList;
 pub use grammar::ranges::address_range;
 pub use grammar::written::place_text;
 pub use homing_wire::health::CheckTls;
@@ -120,7 +121,7 @@ value::choice! {
 value::choice! {
     /// When TLS with a backend begins.
     BackendTls, "auto, starttls, implicit or none" {
-        /// By the port, then by the backend's offer.
+        /// With the first byte or by STARTTLS, as the port says.
         Auto = "auto",
         /// After the greeting, or the login fails.
         StartTls = "starttls",
@@ -149,8 +150,12 @@ pub struct HealthCheck {
     /// The certificate only has to prove which backend has responded, so its dates do not count. No failover then
     /// follows from an expiry. Only default checks have this.
     pub tls_ignores_dates: bool,
-    /// Authorities that the backend's certificate must come from.
+    /// Authorities that the backend's certificate must come from. `None`: it is verified as for a login.
     pub tls_ca: Option<PathBuf>,
+    /// The table has a login and no `tls`. So a backend gets the password without TLS only where logins do.
+    pub tls_follows_logins: bool,
+    /// How logins at the same backends judge certificates. `None`: the check needs nothing of that.
+    pub tls_trust: Option<backend_tls::TrustSettings>,
     /// The name that the backend's certificate must have; `None`: the backend's host name, or its address.
     pub tls_name: Option<String>,
     /// The TLS policy of logins at the same backends.
@@ -455,11 +460,6 @@ impl Config {
         };
         let pairs = certs.zip(keys.iter().cloned());
         pairs.map(|(cert, key)| Certificate { cert, key }).collect()
-    }
-
-    /// Whether certificates of backends are verified.
-    pub fn verifies_backends(&self) -> bool {
-        self.ssl_client_ca_file.is_some() || self.ssl_client_ca_dir.is_some()
     }
 
     /// Takes relative paths of auth's sockets from `base_dir`.

@@ -6,7 +6,7 @@
 //! | `tls`, `tls_failure` | what TLS makes of bytes, and the words for its failures |
 //! | `tls_session`, `records` | the TLS of a stream; the record layer that takes over from rustls after the handshake |
 //! | [`key_exchange`], `p521`, `key_schedule` | which group and which library a TLS handshake uses; its HKDF |
-//! | [`trust`], `verifier`, `odd_keys` | whose certificates are right |
+//! | [`trust`], [`pin`], `verifier`, `odd_keys` | whose certificates are right |
 //! | [`client_chain`], `client_identity` | whether a client's certificate is valid, and what it says |
 //! | `x509` | the one reader of the fields of certificates and CRLs |
 //! | [`pem`], [`chain`], [`skim`] | certificates and keys in files; a server's chain, with and without its key |
@@ -22,6 +22,7 @@ mod key_schedule;
 mod odd_keys;
 mod p521;
 pub mod pem;
+pub mod pin;
 mod records;
 pub mod skim;
 mod stream;

@@ -52,6 +52,14 @@ impl TlsError {
         }
     }
 
+    /// Why the peer's certificate is rejected. `None`: TLS has failed for another cause.
+    pub fn certificate_error(&self) -> Option<&rustls::CertificateError> {
+        match self {
+            TlsError::Protocol(error) if let Error::InvalidCertificate(why) = &**error => Some(why),
+            _ => None,
+        }
+    }
+
     /// Classifies the error by its type, never by its message.
     pub fn kind(&self) -> TlsErrorKind {
         use AlertDescription as Alert;

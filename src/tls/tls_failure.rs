@@ -139,6 +139,14 @@ impl TlsPeer {
         }
     }
 
+    /// The other way to trust a certificate of an unknown issuer. Only backends have pins.
+    fn pin_remedy(self) -> &'static str {
+        match self {
+            TlsPeer::Backend | TlsPeer::Established => ". Or run `homing backend trust`",
+            _ => "",
+        }
+    }
+
     fn port_remedy(self) -> &'static str {
         match self {
             TlsPeer::Client => "set it to SSL/TLS for this port, or to STARTTLS at another port",
@@ -267,7 +275,7 @@ impl TlsPeer {
     /// Why the peer's certificate is refused, and the remedy.
     pub fn certificate(self, why: &CertificateError) -> String {
         use CertificateError as Why;
-        let authorities = self.authorities();
+        let (authorities, or_pin) = (self.authorities(), self.pin_remedy());
         let detail = match why {
             Why::Other(other) => other.0.downcast_ref::<webpki::Error>(),
             _ => None,
@@ -285,7 +293,7 @@ impl TlsPeer {
                 format!("certificate not valid for name \"{name}\", only for [{names}]; {remedy}")
             }
             (Why::UnknownIssuer, _) => format!(
-                "its CA is unknown; add that to {authorities}, and let the server send its intermediate certificates"
+                "its CA is unknown; add that to {authorities}, and let the server send its intermediate certificates{or_pin}"
             ),
             (Why::BadSignature, _) => format!(
                 "a signature is wrong; check the server's key, and that {authorities} has its CA, not another of \
@@ -295,10 +303,10 @@ impl TlsPeer {
                 "it is a CA's own, or of X.509 version 1; make one with `homing proxy certificates DIR`".into()
             }
             (_, Some(webpki::Error::CaUsedAsEndEntity)) => format!(
-                "it is self-signed or a CA's own, and not trusted; add this certificate itself to {authorities}"
+                "it is self-signed or a CA's own, and not trusted; add this certificate itself to {authorities}{or_pin}"
             ),
             (_, Some(webpki::Error::UnsupportedCertVersion)) => format!(
-                "it is of X.509 version 1; issue one with subjectAltName, or add it to {authorities} if it is self-signed"
+                "it is of X.509 version 1; issue one with subjectAltName, or add it to {authorities} if it is self-signed{or_pin}"
             ),
             (Why::InvalidPurpose | Why::InvalidPurposeContext { .. }, _) => {
                 "its extended key usage lacks serverAuth; issue a server certificate".into()

@@ -100,7 +100,7 @@ pub fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, TrustFi
 }
 
 /// The client configuration for TLS with servers whose certificates come from these CAs, or are self-signed and among
-/// them. Without CAs any certificate will do. `None`: none of them can be used.
+/// them. Without a list any certificate will do, and with an empty one none. `None`: none of them can be used.
 pub fn client(
     provider: Arc<CryptoProvider>,
     authorities: Option<Vec<CertificateDer<'static>>>,

@@ -1,6 +1,6 @@
 //! Judges the certificate of a server, and its signature of the handshake.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -17,6 +17,7 @@ use x509_cert::der::{AnyRef, Decode as _, Encode as _};
 use x509_cert::ext::pkix::BasicConstraints;
 use x509_cert::spki::SubjectPublicKeyInfoRef;
 
+use crate::pin::KeyPin;
 use crate::x509::CertificateFields;
 
 /// Sizes of RSA keys, in bits, whose signatures AWS-LC checks.
@@ -34,14 +35,15 @@ pub(crate) struct Authorities {
 }
 
 impl Authorities {
-    /// Makes authorities of these certificates. `None`: none of them can be used.
+    /// Makes authorities of these certificates. `None`: there are some, and none of them can be used.
     pub fn new(certificates: Vec<CertificateDer<'static>>) -> Option<Authorities> {
         let mut roots = RootCertStore::empty();
         // One that says that it is no CA vouches only for itself.
         let (servers, cas): (Vec<_>, Vec<_>) = certificates.iter().cloned().partition(is_no_ca);
         // Systems have some that are too old to be understood.
         roots.add_parsable_certificates(cas);
-        (!roots.is_empty() || !servers.is_empty()).then_some(Authorities {
+        let is_usable = certificates.is_empty() || !roots.is_empty() || !servers.is_empty();
+        is_usable.then_some(Authorities {
             roots,
             certificates,
         })
@@ -55,12 +57,17 @@ impl Authorities {
     }
 }
 
-/// Accepts the servers of some CAs, or all servers.
+/// Authorities that may be parsed only when the first certificate is judged.
+type LazyAuthorities = LazyLock<Authorities, Box<dyn FnOnce() -> Authorities + Send>>;
+
+/// Accepts the servers of some CAs and those with a pinned key, or all servers.
 #[derive(Debug)]
 pub(crate) struct ServerVerifier {
     /// The trusted CAs. `None`: any certificate will do. The server's signature is still checked, if its kind of key
     /// allows that.
-    authorities: Option<Authorities>,
+    authorities: Option<Arc<LazyAuthorities>>,
+    /// A certificate with one of these keys is accepted whatever its issuer, names and dates.
+    pins: Vec<KeyPin>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -70,9 +77,50 @@ impl ServerVerifier {
         algorithms: WebPkiSupportedAlgorithms,
     ) -> Arc<ServerVerifier> {
         Arc::new(ServerVerifier {
-            authorities,
+            authorities: authorities.map(|parsed| lazy(|| parsed)),
+            pins: Vec::new(),
             algorithms,
         })
+    }
+
+    /// A verifier by the CAs in the contents of some files. A file without a usable one adds none.
+    pub fn with_files(&self, files: Vec<Vec<u8>>) -> Arc<ServerVerifier> {
+        let parse = move || {
+            let found = files
+                .iter()
+                .filter_map(|file| crate::pem::certificates(file).ok());
+            let mut all = Vec::from_iter(found.flatten());
+            all.sort_by(|one, other| one.as_ref().cmp(other.as_ref()));
+            all.dedup();
+            Authorities::new(all).unwrap_or(Authorities {
+                roots: RootCertStore::empty(),
+                certificates: Vec::new(),
+            })
+        };
+        Arc::new(ServerVerifier {
+            authorities: Some(lazy(parse)),
+            pins: Vec::new(),
+            algorithms: self.algorithms,
+        })
+    }
+
+    /// A verifier with the same CAs that also accepts these keys.
+    pub fn with_pins(&self, pins: Vec<KeyPin>) -> Arc<ServerVerifier> {
+        Arc::new(ServerVerifier {
+            authorities: self.authorities.clone(),
+            pins,
+            algorithms: self.algorithms,
+        })
+    }
+
+    /// The certificates that are trusted. `None`: any server is accepted.
+    pub fn trusted(&self) -> Option<&[CertificateDer<'static>]> {
+        Some(&self.authorities.as_ref()?.certificates)
+    }
+
+    /// Whether the key of this certificate is pinned.
+    pub fn is_pinned(&self, certificate: &CertificateDer<'_>) -> bool {
+        !self.pins.is_empty() && KeyPin::of(certificate).is_some_and(|pin| self.pins.contains(&pin))
     }
 
     /// Calls `check` with the certificate's key, unless any certificate will do and the signature cannot be checked.
@@ -92,6 +140,10 @@ impl ServerVerifier {
     }
 }
 
+fn lazy(make: impl FnOnce() -> Authorities + Send + 'static) -> Arc<LazyAuthorities> {
+    Arc::new(LazyLock::new(Box::new(make)))
+}
+
 impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
@@ -104,6 +156,10 @@ impl ServerCertVerifier for ServerVerifier {
         let Some(authorities) = &self.authorities else {
             return Ok(ServerCertVerified::assertion());
         };
+        // The signature of the handshake proves that the server has the key.
+        if self.is_pinned(certificate) {
+            return Ok(ServerCertVerified::assertion());
+        }
         if let Some(named) = authorities.named_itself(certificate) {
             verify_self_signed(&named, name, now)?;
         } else {
@@ -178,7 +234,9 @@ fn is_no_ca(certificate: &CertificateDer<'_>) -> bool {
 }
 
 /// The parser that verifies chains comes first, so that the key is the one which a CA has signed.
-fn public_key(certificate: &CertificateDer<'_>) -> Option<SubjectPublicKeyInfoDer<'static>> {
+pub(crate) fn public_key(
+    certificate: &CertificateDer<'_>,
+) -> Option<SubjectPublicKeyInfoDer<'static>> {
     if let Ok(parsed) = ParsedCertificate::try_from(certificate) {
         return Some(parsed.subject_public_key_info());
     }
@@ -249,7 +307,7 @@ fn verify_self_signed(
 }
 
 /// A wildcard stands for the first label of a host name.
-fn is_name_of(presented: &str, server: &ServerName<'_>) -> bool {
+pub(crate) fn is_name_of(presented: &str, server: &ServerName<'_>) -> bool {
     let name = server.to_str();
     let name = name.trim_end_matches('.');
     match (presented.strip_prefix("*."), server) {

@@ -29,8 +29,8 @@ const MAGIC: &[u8; 16] = b"HOMING TAKEOVER\n";
 /// The byte behind the version in a hello. Each bit stands for frames that came later than [`VERSION`], and 1.4.0 is
 /// the first release with all six. Further bits are ignored.
 const FEATURES: u8 = 0b11_1111;
-/// The bit of a process that reads [`Kind::GivenUp`]. Release 1.4.0 lacks it.
-const READS_GIVEN_UP: u8 = 0b100_0000;
+/// The bit of a process that has all [`Features`]. Release 1.4.0 lacks it.
+const AFTER_1_4: u8 = 0b100_0000;
 
 /// What a frame is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -207,15 +207,18 @@ impl Head {
 
 /// The payload of a hello.
 pub fn hello() -> Vec<u8> {
-    let features = [FEATURES | READS_GIVEN_UP];
+    let features = [FEATURES | AFTER_1_4];
     [&MAGIC[..], &VERSION.to_le_bytes(), &features].concat()
 }
 
-/// The frames that the sender of a hello reads, beyond those of the last release.
+/// What the sender of a hello does beyond the last release.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Features {
     /// The process reads [`Kind::GivenUp`].
     pub reads_given_up: bool,
+    /// The process has this program's defaults for whom it trusts. A site that another one serves may lack lines that
+    /// this program needs.
+    pub has_strict_defaults: bool,
 }
 
 /// Connections to a backend whose close the old process has not seen.
@@ -246,7 +249,8 @@ pub fn check_hello(payload: &[u8]) -> Result<Features, Fault> {
     check_version(payload)?;
     match payload.get(MAGIC.len() + size_of_val(&VERSION)) {
         Some(features) if features & FEATURES == FEATURES => Ok(Features {
-            reads_given_up: features & READS_GIVEN_UP != 0,
+            reads_given_up: features & AFTER_1_4 != 0,
+            has_strict_defaults: features & AFTER_1_4 != 0,
         }),
         _ => Err(Fault::TooOld),
     }
@@ -558,7 +562,7 @@ mod tests {
     fn a_hello_needs_the_features_of_1_4_0() {
         let with = |features: &[u8]| [b"HOMING TAKEOVER\n\x01\0\0\0", features].concat();
         assert_eq!(hello(), with(&[0x7f]));
-        assert!(check_hello(&with(&[0xff])).is_ok());
+        assert!(check_hello(&with(&[0xff])).is_ok_and(|features| features.has_strict_defaults));
         assert_eq!(check_hello(&with(&[FEATURES])), Ok(Features::default()));
         let lacking = (0..6).map(|bit| with(&[!(1 << bit)]));
         for old in lacking.chain([with(&[])]) {

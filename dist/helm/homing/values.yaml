@@ -26,11 +26,11 @@ backends:
   # its checks pass. One that you delete here stays in service until you drain and remove it.
   servers: []
   tls:
-    # With a CA, a backend gets no password without TLS and a valid certificate. false: TLS is used where a backend
-    # offers it, and nothing is verified.
+    # A backend gets no password without TLS and a valid certificate. false: TLS is used where a backend offers it, and
+    # nothing is verified.
     verify: true
-    # A Secret with the CA of the backends' certificates in ca.crt. Empty: tls.secretName, if that is set. An ACME
-    # issuer puts no ca.crt there.
+    # A Secret with the CA of the backends' certificates in ca.crt. Empty: tls.secretName, or without that the public
+    # CAs of the image. An ACME issuer puts no ca.crt there.
     caSecret: ""
     # The name in the certificates of all backends. Empty: each has its own DNS name.
     name: ""
@@ -128,7 +128,7 @@ storageCheck:
   passwordSecret: ""
   # false: the check only alerts. true: a failure runs the fence command and moves users. That page has the risks.
   failover: false
-  # true: for backends without TLS.
+  # true: for backends without TLS, which also need backends.tls.verify: false.
   plaintext: false
 
 # Stops a failed backend before its users move (docs/guides/nfs.md, The fence command).

@@ -220,6 +220,9 @@ impl ChangeBackend {
                 let address = self.backend;
                 guards::probe_new(proxy, ProbeBackend { address, name, tag }).await
             }
+            BackendChange::Up { release: true } => {
+                guards::probe_returning(proxy, self.backend).await
+            }
             BackendChange::MoveAndRemove => guards::vacate(proxy, self.backend).await,
             _ => Ok(None),
         }

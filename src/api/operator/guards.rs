@@ -1,4 +1,4 @@
-//! What must hold before a backend is added or removed (docs/operate/maintenance.md, adding and removing a backend).
+//! What must hold before a backend is added, enabled or removed (docs/operate/maintenance.md).
 //!
 //! Each function returns the refusal, or `None` if the change may go on.
 
@@ -8,10 +8,14 @@ use super::drain::users_of;
 use super::flush::{FlushOptions, FlushUsers};
 use crate::Response;
 use crate::in_service::takes_users;
-use crate::probe::ProbeBackend;
+use crate::names::WrittenName;
+use crate::probe::{ProbeBackend, ProbedPort};
 use homing_wire::admin::Command;
 use homing_wire::identity::BackendId;
 use homing_wire::words::counted;
+
+const START: &str = "Check the address and start the server";
+const TRUST: &str = "Give its address to `homing backend trust` at each proxy";
 
 /// Tries a backend that is not listed yet. It would get its share of new users at once, and they would fail.
 pub(super) async fn probe_new<C: Conversation>(
@@ -24,15 +28,50 @@ pub(super) async fn probe_new<C: Conversation>(
     }
     let failure = match proxy.typed(probe).await? {
         Ok(ports) => ports.items.into_iter().find_map(|port| {
-            let error = port.error?;
-            Some(format!("{} at port {}: {error}", port.protocol, port.port))
+            let remedy = if port.is_untrusted { TRUST } else { START };
+            Some((describe(port)?, remedy))
         }),
-        Err(error) => Some(error.to_string()),
+        Err(error) => Some((error.to_string(), START)),
     };
-    Ok(failure.map(|failure| {
+    Ok(failure.map(|(failure, remedy)| {
         Response::Text(format!(
-            "not added, since logins would fail: {failure}. Check the address and start the server, or add it with \
-             weight 0 or by force"
+            "not added, since logins would fail: {failure}. {remedy}, or add it with weight 0 or by force"
+        ))
+    }))
+}
+
+/// Why a port has failed. `None`: it has passed.
+fn describe(port: ProbedPort) -> Option<String> {
+    let error = port.error?;
+    Some(format!("{} at port {}: {error}", port.protocol, port.port))
+}
+
+/// Tries a backend that is out of service. It may have been installed again, with another key or without TLS. Any other
+/// failure is left to its health checks.
+pub(super) async fn probe_returning<C: Conversation>(
+    proxy: &mut C,
+    address: BackendId,
+) -> Result<Option<Response>, C::Fault> {
+    let listed = proxy.hosts().await?;
+    let Some(row) = listed.iter().find(|row| row.id == address && row.down) else {
+        return Ok(None);
+    };
+    let probe = ProbeBackend {
+        address,
+        name: row
+            .name
+            .clone()
+            .filter(|_| address.is_named())
+            .map(WrittenName),
+        tag: Some(String::from_utf8_lossy(&row.tag).into_owned()),
+    };
+    let ports = proxy.typed(probe).await?.into_iter();
+    let untrusted = ports
+        .flat_map(|ports| ports.items)
+        .find(|port| port.is_untrusted);
+    Ok(untrusted.and_then(describe).map(|failure| {
+        Response::Text(format!(
+            "not enabled, since logins would fail: {failure}. {TRUST}"
         ))
     }))
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_dial::backend::{RunningInquiry, UpstreamError};
-use homing_mail::backend_dialogue::Inquiry;
+use homing_mail::backend_dialogue::{Awaited, DialogueError, Inquiry};
 use homing_mail::health_check::{HealthDialogue, is_rejection};
 use homing_os::driver::Driver;
 use homing_tls::inspection::Inspection;
@@ -21,6 +21,10 @@ pub(super) struct Probing {
     pub timeout: Duration,
     /// Keeps the backend's certificate. `None`: the check has no TLS.
     pub inspection: Option<Arc<Inspection>>,
+    /// The check's table does not ask for TLS. A backend without it is then not at fault, and moves nobody.
+    pub follows_logins: bool,
+    /// Whose settings a failure of TLS names.
+    pub peer: TlsPeer,
 }
 
 impl Probing {
@@ -53,6 +57,7 @@ impl Probing {
             Tls(error) if matches!(error.kind(), UntrustedPeer | CertificateRejected) => {
                 FailureKind::Rejected
             }
+            Dialogue(error) if self.follows_logins && lacks_tls(error) => FailureKind::Rejected,
             Dialogue(error) if is_rejection(error) => FailureKind::Rejected,
             _ => FailureKind::Other,
         };
@@ -79,10 +84,25 @@ impl Probing {
                 };
                 format!("{missing} within {} s", self.timeout.as_secs())
             }
-            UpstreamError::Tls(error) => error.explain(TlsPeer::CheckedBackend),
+            UpstreamError::Tls(error) => error.explain(self.peer),
+            UpstreamError::Dialogue(why) if self.follows_logins && lacks_tls(why) => {
+                DialogueError::NoTls.to_string()
+            }
             UpstreamError::Dialogue(error) => inquiry.explain(error),
         }
     }
+}
+
+/// Whether the backend does not offer STARTTLS, or rejects it.
+fn lacks_tls(error: &DialogueError) -> bool {
+    matches!(
+        error,
+        DialogueError::NoTls
+            | DialogueError::Response {
+                awaited: Awaited::StartTls,
+                ..
+            }
+    )
 }
 
 /// The text of an error, without its number.

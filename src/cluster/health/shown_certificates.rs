@@ -20,7 +20,11 @@ pub(super) struct ShownCertificates {
 impl ShownCertificates {
     /// Takes the chain of a probe that has ended.
     pub fn note(&mut self, probe: Probe, check: &HealthCheck, inspection: &Inspection) {
-        let ca_file = check.tls_ca.as_deref();
+        let of_logins = check
+            .tls_trust
+            .as_ref()
+            .and_then(|trust| trust.ca_file.as_deref());
+        let ca_file = check.tls_ca.as_deref().or(of_logins);
         let shown = CertificateInUse::shown_by(
             probe.backend,
             inspection,

@@ -303,9 +303,6 @@ fn prepare_files(settings: &Config, who: Option<&Account>) {
         settings
             .state_store()
             .map(|store| store.file(FileKind::STATE)),
-        settings
-            .mail_store()
-            .map(|store| store.file(FileKind::TLS_BACKENDS)),
         own_certificate_file(settings),
     ];
     for file in files.iter().flatten() {

@@ -2,6 +2,7 @@
 
 use std::mem::take;
 use std::os::fd::AsFd;
+use std::path::Path;
 
 use super::direct::{control_source, direct, drop_privileges, override_cores, prepare, read_again};
 use super::log::Level;
@@ -14,11 +15,13 @@ use crate::sockets::default_admin::DefaultAdmin;
 use crate::upgrade::DEFAULT_ADMIN;
 use crate::upgrade::give::{Program, is_fallback};
 use crate::upgrade::listeners::ListenerPlan;
+use crate::upgrade::steps::missing_steps;
 use crate::upgrade::take::OldProcess;
 use homing_cluster::user_map::MapFile;
 use homing_proxy::config::ProxyFiles;
 use homing_settings::mail::serves_mail;
 use homing_settings::{Config, Listener, Sockets};
+use homing_wire::words::counted;
 
 /// Takes over, and directs until told to stop.
 pub(super) fn run_as_successor(
@@ -106,6 +109,9 @@ fn get_ready(
     let map_file = faults::map_file(settings)?;
     let proxy_files = serves_mail(settings).then(|| ProxyFiles::read(settings));
     let proxy_files = proxy_files.transpose().map_err(Refused::config)?;
+    if !old.has_strict_defaults() {
+        refuse_missing_steps(settings, &running, &args.file)?;
+    }
     let (offer, keeper) = old.offer().map_err(Refused::environment)?;
     // A process that stands in for a dead one saves the sessions, whatever the files hold.
     let certificates = match keeper.as_ref().filter(|_| !is_fallback()) {
@@ -120,8 +126,23 @@ fn get_ready(
     })
 }
 
+/// Fails if `program` would not serve all whom the last release serves by this `file`.
+fn refuse_missing_steps(settings: &Config, program: &Path, file: &Path) -> Result<(), Refused> {
+    let steps = missing_steps(settings).map_err(Refused::environment)?;
+    let Some(first) = steps.first().map(ToString::to_string) else {
+        return Ok(());
+    };
+    Err(Refused::config(format!(
+        "the site lacks {} for this version, which `{} check --upgrade {}` lists. The first: {}",
+        counted(steps.len(), "step"),
+        program.display(),
+        file.display(),
+        first.lines().next().unwrap_or_default()
+    )))
+}
+
 /// How another process will take over from this one.
-pub(super) fn succession(settings: &Config, file: &std::path::Path) -> Result<Succession, Refused> {
+pub(super) fn succession(settings: &Config, file: &Path) -> Result<Succession, Refused> {
     let program = Program::this()
         .map_err(|error| Refused::environment(format!("cannot read /proc/self/exe: {error}")))?;
     let head = state::head(settings);

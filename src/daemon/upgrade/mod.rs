@@ -5,6 +5,7 @@
 //! | [`process_channel`](homing_os::process_channel) | the socket between the two |
 //! | [`give`] | the old process: starts the new one, and shows it everything |
 //! | [`take`] | the new process: takes it in, and waits for the word |
+//! | [`steps`], [`backend_steps`], [`known_backends`] | what a site lacks before this program can take over from the last release |
 //! | `first_lease` | the new process: whether enough proxies run for its lease |
 //! | `upgrade_state` | the list of the parts that save and restore themselves |
 //! | [`listeners`] | the new process: listeners that come, go or change |
@@ -18,10 +19,13 @@
 //! [`Relay::show`](homing_dovecot::Relay::show) writes their connections, and
 //! [`Relay::restore_relay`](homing_dovecot::Relay::restore_relay) goes on with them in the new process.
 
+pub mod backend_steps;
 mod first_lease;
 pub mod give;
+pub mod known_backends;
 pub mod listeners;
 pub mod restart;
+pub mod steps;
 pub mod take;
 pub(crate) mod upgrade_state;
 

@@ -36,6 +36,7 @@ pub struct OldProcess {
     channel: Channel,
     permit: Option<Permit>,
     restored: RestoredParts,
+    has_strict_defaults: bool,
 }
 
 /// Everything that it had.
@@ -66,14 +67,20 @@ impl OldProcess {
             channel: Channel::new(take().map_err(ChannelError::Io)?, COMMIT_TIMEOUT),
             permit: None,
             restored: RestoredParts::default(),
+            has_strict_defaults: false,
         };
         let greeted = old.channel.expect_hello();
         if let Err(ChannelError::Fault(fault @ Fault::TooOld)) = &greeted {
             old.refuse(&fault.to_string());
         }
-        greeted?;
+        old.has_strict_defaults = greeted?.has_strict_defaults;
         old.channel.send_hello()?;
         Ok(old)
+    }
+
+    /// Whether it trusts backends by the same defaults as this program.
+    pub fn has_strict_defaults(&self) -> bool {
+        self.has_strict_defaults
     }
 
     /// What must be known before anything stops. The keeper's socket comes along, if there is a keeper.

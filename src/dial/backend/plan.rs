@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use rustls::ClientConfig;
 
+use super::BackendTrust;
+use homing_settings::backend_tls::Endpoint;
 use homing_wire::identity::BackendId;
 use homing_wire::identity::BackendService;
 
@@ -62,8 +64,39 @@ pub enum TlsPlan {
 /// How a backend's certificate is judged.
 #[derive(Clone, Debug)]
 pub struct UpstreamTls {
-    /// Has the CAs, or accepts any certificate.
-    pub config: Arc<ClientConfig>,
+    /// Which certificates are accepted.
+    pub verification: Verification,
     /// The name that the certificate must have. `None`: it must have the address that was dialled.
     pub name: Option<Box<str>>,
+}
+
+/// Which certificates a connection accepts.
+#[derive(Clone, Debug)]
+pub enum Verification {
+    /// Those that this configuration accepts.
+    By(Arc<ClientConfig>),
+    /// Those of this service. Its exceptions hold by the address that is dialled, which DNS may change until then.
+    Of(Arc<BackendTrust>, BackendService),
+}
+
+impl Verification {
+    /// How `trust` verifies a service of a backend.
+    pub fn of(trust: &Arc<BackendTrust>, service: BackendService) -> Verification {
+        if service.id().is_named() {
+            return Verification::Of(Arc::clone(trust), service);
+        }
+        let address = Some(service.id().default_locator());
+        let client = trust.client(Endpoint { service, address });
+        Verification::By(Arc::clone(&client.config))
+    }
+
+    pub(super) fn config_at(self, peer: IpAddr) -> Arc<ClientConfig> {
+        match self {
+            Verification::By(config) => config,
+            Verification::Of(trust, service) => {
+                let address = Some(peer);
+                Arc::clone(&trust.client(Endpoint { service, address }).config)
+            }
+        }
+    }
 }

@@ -71,7 +71,7 @@ fn backend(has_implicit_tls: bool) -> (DialPlan, JoinHandle<io::Result<()>>) {
         follow(&mut tls, &script[usize::from(!has_implicit_tls)..])
     };
     let tls = UpstreamTls {
-        config: client.into(),
+        verification: Verification::By(client.into()),
         name: Some(NAME.into()),
     };
     let route = DialPlan {

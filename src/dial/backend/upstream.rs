@@ -126,7 +126,8 @@ impl Upstream {
         let (TlsPlan::OnRequest(tls) | TlsPlan::Implicit(tls)) = take(&mut self.tls) else {
             return Err(DialogueError::NoTls.into());
         };
-        let client = Tls::client(tls.config, self.peer, tls.name.as_deref())?;
+        let config = tls.verification.config_at(self.peer);
+        let client = Tls::client(config, self.peer, tls.name.as_deref())?;
         self.stream.begin_tls(client, io);
         self.phase = Phase::Handshake;
         Ok(())

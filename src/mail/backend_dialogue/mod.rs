@@ -48,8 +48,8 @@ pub enum DialogueError {
     },
     /// TLS is required, and the backend does not offer it.
     #[error(
-        "it offers no TLS and gets no password: it has had TLS before, mail_backend_tls or the auth service demands \
-         STARTTLS, or ssl_client_ca_file is set. If that is meant, add it to mail_backends_without_tls"
+        "it offers no TLS and gets no password: give it a certificate. If that is meant, add it to \
+         mail_backends_without_tls"
     )]
     NoTls,
     /// Bytes in clear text follow the answer to STARTTLS. They would be taken for a part of what TLS protects.
@@ -131,7 +131,11 @@ pub(crate) enum Purpose {
     /// Always asks, and again after STARTTLS.
     CapabilityProbe,
     /// Asks only where the protocol demands it, or to log in. It sends STARTTLS without an offer.
-    HealthCheck { logs_in: bool },
+    HealthCheck {
+        logs_in: bool,
+        /// STARTTLS is sent only where it is offered, as for a login.
+        follows_offer: bool,
+    },
 }
 
 impl Purpose {
@@ -264,7 +268,7 @@ impl BackendDialogue {
                 awaited == Awaited::Greeting && names_dovecot(line);
             let parsed = (self.syntax.parse)(awaited, line, &mut self.capabilities);
             let response = match (&self.purpose, awaited) {
-                (Purpose::HealthCheck { logs_in: true }, Awaited::Capabilities) => parsed,
+                (Purpose::HealthCheck { logs_in: true, .. }, Awaited::Capabilities) => parsed,
                 (Purpose::HealthCheck { .. }, _) => (self.syntax.parse_check)(awaited, line),
                 _ => parsed,
             };
@@ -519,9 +523,13 @@ impl BackendDialogue {
         match (self.syntax.capabilities, &self.purpose) {
             (CapabilitySource::Greeting, _) => false,
             (CapabilitySource::Hello(_), _) | (_, Purpose::CapabilityProbe) => true,
-            (_, Purpose::HealthCheck { logs_in }) => {
-                *logs_in && !self.lacks_tls() && !self.capabilities.is_listed
-            }
+            (
+                _,
+                Purpose::HealthCheck {
+                    logs_in,
+                    follows_offer,
+                },
+            ) => *logs_in && (*follows_offer || !self.lacks_tls()) && !self.capabilities.is_listed,
             (_, Purpose::Login(_) | Purpose::Delivery(_)) => !self.capabilities.is_listed,
         }
     }
@@ -531,8 +539,13 @@ impl BackendDialogue {
         if self.is_secured || self.starttls == StartTls::Never {
             return Ok(false);
         }
-        let asks = matches!(self.purpose, Purpose::HealthCheck { .. })
-            || self.capabilities.has(split_tag(self.syntax.starttls).1);
+        let asks = matches!(
+            self.purpose,
+            Purpose::HealthCheck {
+                follows_offer: false,
+                ..
+            }
+        ) || self.capabilities.has(split_tag(self.syntax.starttls).1);
         if asks {
             self.say_tagged(self.syntax.starttls);
             self.phase = Phase::Awaiting(Awaited::StartTls);

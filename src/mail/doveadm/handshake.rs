@@ -101,7 +101,7 @@ pub enum BackendLoginError {
     #[error("it rejects the password; compare its doveadm_password with Homing's password files")]
     Password,
     /// TLS is required, and its version has no STARTTLS.
-    #[error("it is too old for STARTTLS, which mail_backend_tls requires")]
+    #[error("it is too old for STARTTLS, which is required; see mail_backends_without_tls")]
     NoStartTls,
 }
 

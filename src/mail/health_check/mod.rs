@@ -67,9 +67,26 @@ impl HealthDialogue {
         } else {
             StartTls::Never
         };
+        HealthDialogue::begin(protocol, starttls, false, login)
+    }
+
+    /// A check that begins TLS as a client's login does: by the backend's offer, and by `starttls` where there is none.
+    pub fn as_login(protocol: Protocol, starttls: StartTls, login: &Credentials) -> HealthDialogue {
+        HealthDialogue::begin(protocol, starttls, true, Some(login))
+    }
+
+    fn begin(
+        protocol: Protocol,
+        starttls: StartTls,
+        follows_offer: bool,
+        login: Option<&Credentials>,
+    ) -> HealthDialogue {
         let logs_in = login.is_some();
-        let dialogue =
-            |syntax| BackendDialogue::new(syntax, Purpose::HealthCheck { logs_in }, starttls);
+        let purpose = Purpose::HealthCheck {
+            logs_in,
+            follows_offer,
+        };
+        let dialogue = |syntax| BackendDialogue::new(syntax, purpose, starttls);
         HealthDialogue {
             backend: protocol.syntax().map(dialogue),
             login: login.cloned(),

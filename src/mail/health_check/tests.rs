@@ -446,3 +446,27 @@ fn a_rejected_account_differs_from_a_temporary_failure() {
         assert_eq!(is_rejection(&error), expected, "{response}");
     }
 }
+
+#[test]
+fn a_check_that_follows_logins_asks_for_tls_only_where_it_is_offered() {
+    let login = login(Mechanism::Plain).unwrap();
+    let pop3 = |starttls| Dialogue::as_login(Protocol::Pop3, starttls, &login);
+    let with_tls = "+OK\r\nSTLS\r\n.";
+    for starttls in [StartTls::Required, StartTls::IfOffered] {
+        talk(pop3(starttls), &[("+OK", "CAPA|"), (with_tls, "STLS|")]);
+    }
+    let after_list = |starttls| {
+        let mut dialogue = pop3(starttls);
+        assert_eq!(answer(&mut dialogue, b"+OK\r\n").unwrap(), "CAPA|");
+        answer(&mut dialogue, format!("{POP3_LIST}\r\n").as_bytes())
+    };
+    assert!(
+        after_list(StartTls::IfOffered)
+            .unwrap()
+            .starts_with("AUTH PLAIN")
+    );
+    assert!(matches!(
+        after_list(StartTls::Required),
+        Err(DialogueError::NoTls)
+    ));
+}

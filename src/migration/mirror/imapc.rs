@@ -5,7 +5,9 @@
 
 use homing_dial::backend::TlsPlan;
 use homing_mail::{Protocol, Secret};
+use homing_settings::backend_tls::Endpoint;
 use homing_wire::copy::DifferenceKind;
+use homing_wire::identity::BackendService;
 
 use super::namespaces::NamespaceOptions;
 use super::{Mirror, PROBE, word};
@@ -55,7 +57,9 @@ impl Arguments {
             _ if needs_tls => ("pop3c", "pop3s", protocol.tls_port().unwrap_or(plan.port)),
             _ => ("pop3c", "no", plan.port),
         };
-        let verifies = caller.access.config(&backend.tag).verifies_backends();
+        let endpoint = Endpoint::of(BackendService::new(backend.id, port), &snapshot.locators);
+        let exceptions = caller.access.config(&backend.tag).tls_exceptions();
+        let verifies = exceptions.verifies(endpoint);
         let name = match plan.tls {
             TlsPlan::Implicit(tls) | TlsPlan::OnRequest(tls) if verifies => tls.name,
             _ => None,

@@ -64,8 +64,6 @@ impl FileKind {
     pub const SEARCH_DOMAINS: FileKind = FileKind::new("names", 0o600);
     /// The addresses of host names, for a start while DNS is down.
     pub const LAST_ADDRESSES: FileKind = FileKind::new("hosts", 0o600);
-    /// The backends that have had TLS, and so get no password without it.
-    pub const TLS_BACKENDS: FileKind = FileKind::new("tls", 0o666);
     /// The self-signed certificate for mail clients, with its key.
     pub const OWN_CERTIFICATE: FileKind = FileKind::new("pem", 0o600);
     /// The paths of the certificates that clients without SNI have got.

@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use homing_mail::{Secret, nginx};
 
-use crate::backend::link::{BackendLink, TlsClient, public};
+use crate::backend::link::BackendLink;
+use homing_dial::backend::system_authorities;
 use homing_os::io::UnixAddress;
 use homing_settings::Config;
 use homing_settings::files::SetupError;
 use homing_settings::mail_auth::{AuthServer, AuthServerAddress, MailAuth};
-use homing_tls::inspection::Inspector;
 use homing_tls::trust::read_secret;
 use homing_tls::{Tls, TlsError};
 use homing_wire::secret_file;
@@ -35,9 +35,6 @@ pub struct Server {
     pub(crate) address: AuthServer,
     /// Further headers for requests to the server.
     headers: Secret,
-    /// The client configuration for TLS by the system's authorities. `None`: there is no TLS, or the configuration
-    /// names authorities.
-    client: Option<TlsClient>,
 }
 
 impl PasswordCheck {
@@ -65,13 +62,12 @@ impl PasswordCheck {
             }
             MailAuth::Server(server) => {
                 let has_tls = matches!(server.place, AuthServerAddress::Tcp { tls: true, .. });
-                let client = (has_tls && !config.verifies_backends())
-                    .then(|| public(config))
-                    .transpose();
+                if has_tls && !config.names_ca() {
+                    system_authorities().map_err(|error| SetupError::AuthServer(error.into()))?;
+                }
                 PasswordCheck::Server(Arc::new(Server {
                     address: server.clone(),
                     headers: headers(config.mail_auth_header_file.as_deref())?,
-                    client: client.map_err(|error| SetupError::AuthServer(error.into()))?,
                 }))
             }
         })
@@ -113,23 +109,13 @@ fn headers(file: Option<&Path>) -> Result<Secret, SetupError> {
 }
 
 impl Server {
-    /// TLS with it at `ip`, by a verified certificate.
+    /// TLS with it at `ip`, by a certificate from a CA. No pin or exception for backends applies.
     ///
     /// # Errors
     /// Its name is none that a certificate can have.
     pub(crate) fn tls(&self, ip: IpAddr, link: &BackendLink) -> Result<Tls, TlsError> {
-        let config = self
-            .client
-            .as_ref()
-            .map_or_else(|| link.client(), |own| Arc::clone(&own.config));
+        let config = Arc::clone(&link.trust().by_authorities().config);
         Tls::client(config, ip, Some(&self.address.host))
-    }
-
-    /// Verifies the server in checks, as [`Server::tls`] does in logins.
-    pub(crate) fn inspector<'a>(&'a self, link: &'a BackendLink) -> &'a Arc<Inspector> {
-        self.client
-            .as_ref()
-            .map_or(link.inspector(), |own| &own.inspector)
     }
 
     /// The server's present addresses. Empty: it has a unix socket.

@@ -1,13 +1,7 @@
 //! How backends are reached, and by which certificates they are known.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::io;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
-
-use rustls::ClientConfig;
-use rustls::pki_types::CertificateDer;
 
 use homing_core::locators::Locators;
 use homing_core::snapshot::Snapshot;
@@ -15,25 +9,18 @@ use homing_mail::check::Route;
 use homing_os::sandbox::run_unconfined;
 use homing_settings::mail::{administers_backends, serves_mail};
 use homing_settings::{BackendTls, Config};
-use homing_tls::inspection::Inspector;
-use homing_tls::trust::certificates;
 
 use super::tls_choice::tls_mode;
 use homing_certificates::watch::{CertificateInUse, Purpose};
 use homing_dial::backend::{
-    DialPlan, Dialer, ProxyHeader, SourceAddresses, TlsPlan, UpstreamTls, tls_client,
+    BackendTrust, DialPlan, Dialer, ProxyHeader, SourceAddresses, TlsPlan, UpstreamTls,
+    Verification, files_in, trust_files,
 };
 use homing_mail::origin::Origin;
 use homing_os::files::{Mark, mark};
 use homing_settings::files::SetupError;
 use homing_user_table::permit::Permit;
 use homing_wire::identity::{BackendId, BackendService};
-
-/// Most files of a directory that are read. Debian's has some three hundred.
-const MAX_FILES: usize = 10_000;
-
-/// Where systems have the authorities of public servers.
-const PUBLIC: &str = "/etc/ssl/certs";
 
 /// For whom a backend is dialled.
 #[derive(Clone, Copy)]
@@ -68,65 +55,33 @@ pub struct BackendLink {
     sources: SourceAddresses,
     /// The marks of the files, before they were read. Those of the tags are among them.
     marks: Vec<Mark>,
-    client: TlsClient,
-    /// The TLS configuration without verification, for the field `any-cert` of Dovecot's auth.
-    unverified: Arc<ClientConfig>,
-}
-
-/// TLS with the servers of some CAs, or with any server.
-#[derive(Clone, Debug)]
-pub(crate) struct TlsClient {
-    /// For the connections of clients.
-    pub config: Arc<ClientConfig>,
-    /// For the checks that stand for those connections.
-    pub inspector: Arc<Inspector>,
-}
-
-impl TlsClient {
-    fn new(
-        config: Arc<ClientConfig>,
-        authorities: Option<Vec<CertificateDer<'static>>>,
-    ) -> Result<TlsClient, SetupError> {
-        let inspector = Inspector::new(&config, authorities).ok_or(SetupError::NoAuthority)?;
-        Ok(TlsClient { config, inspector })
-    }
-}
-
-/// `ssl_client_ca_file` and `ssl_client_ca_dir`.
-type Authorities<'c> = (Option<&'c Path>, Option<&'c Path>);
-
-fn authorities(config: &Config) -> Authorities<'_> {
-    (
-        config.ssl_client_ca_file.as_deref(),
-        config.ssl_client_ca_dir.as_deref(),
-    )
+    trust: Arc<BackendTrust>,
 }
 
 /// Whether a link is used at all. If not, its files are not read.
 fn dials_backends(config: &Config) -> bool {
-    serves_mail(config) || administers_backends(config)
-}
-
-fn has_same_tls(one: &Config, other: &Config) -> bool {
-    authorities(one) == authorities(other)
-        && one.tls_policy() == other.tls_policy()
-        && one.certificate_for_backends() == other.certificate_for_backends()
+    let mut checks = config.health_checks.iter();
+    serves_mail(config)
+        || administers_backends(config)
+        || checks.any(|check| check.tls_follows_logins)
 }
 
 impl BackendLink {
-    /// Reads the files of authorities, if any backend is dialled.
+    /// Reads the files of authorities and pins, if any backend is dialled.
     ///
     /// # Errors
     /// One cannot be used.
     pub fn of(config: &Config) -> Result<BackendLink, SetupError> {
         let tags = Vec::from_iter(config.own_tags());
         let marks = marks(tags.iter().map(|(_, own)| own).chain([config]));
-        let mut general = BackendLink::new(config.clone(), None, None)?;
+        let is_used = dials_backends(config);
+        let mut general = BackendLink::new(config.clone(), None, None, is_used)?;
         for (tag, own) in tags {
-            let is_twin = |link: &&BackendLink| has_same_tls(&link.config, &own);
+            let is_twin =
+                |link: &&BackendLink| link.config.trust_settings() == own.trust_settings();
             let mut known = general.tags.values().map(Arc::as_ref);
             let twin = Some(&general).filter(is_twin).or(known.find(is_twin));
-            let link = BackendLink::new(own, Some(&tag.name), twin)?;
+            let link = BackendLink::new(own, Some(&tag.name), twin, is_used)?;
             general
                 .tags
                 .insert(tag.name.as_bytes().into(), Arc::new(link));
@@ -139,15 +94,12 @@ impl BackendLink {
         config: Config,
         tag: Option<&str>,
         twin: Option<&BackendLink>,
+        is_used: bool,
     ) -> Result<BackendLink, SetupError> {
-        let (file, dir) = authorities(&config);
-        let (client, unverified) = match twin {
-            Some(twin) => (twin.client.clone(), Arc::clone(&twin.unverified)),
-            None => {
-                let verifies = config.verifies_backends() && dials_backends(&config);
-                let roots = verifies.then(|| roots(file, dir)).transpose()?;
-                clients_of(&config, roots)?
-            }
+        let trust = match twin {
+            Some(twin) => Arc::clone(&twin.trust),
+            None if is_used => BackendTrust::read(config.trust_settings())?.into(),
+            None => BackendTrust::unused(config.trust_settings())?.into(),
         };
         Ok(BackendLink {
             sources: SourceAddresses::new(config.login_source_ips.clone()),
@@ -155,8 +107,7 @@ impl BackendLink {
             tag: tag.map(Box::from),
             tags: BTreeMap::new(),
             marks: Vec::new(),
-            client,
-            unverified,
+            trust,
         })
     }
 
@@ -257,9 +208,10 @@ impl BackendLink {
         let verification = || {
             let given_name = route.and_then(|route| route.name.as_deref());
             UpstreamTls {
-                config: match route.is_some_and(|route| route.any_cert) {
-                    true => Arc::clone(&self.unverified),
-                    false => self.client(),
+                verification: if route.is_some_and(|route| route.any_cert) {
+                    Verification::By(Arc::clone(&self.trust.unverified().config))
+                } else {
+                    Verification::of(&self.trust, service)
                 },
                 name: given_name.map(Box::from).or_else(name),
             }
@@ -277,14 +229,9 @@ impl BackendLink {
         }
     }
 
-    /// The client configuration for TLS by the certificates that are right here.
-    pub(crate) fn client(&self) -> Arc<ClientConfig> {
-        Arc::clone(&self.client.config)
-    }
-
-    /// Verifies servers in checks, as [`BackendLink::client`] does in logins.
-    pub(crate) fn inspector(&self) -> &Arc<Inspector> {
-        &self.client.inspector
+    /// Judges the certificates of the backends that the link reaches.
+    pub(crate) fn trust(&self) -> &Arc<BackendTrust> {
+        &self.trust
     }
 
     /// The certificates of `ssl_client_cert_file`, those of the tags included.
@@ -294,7 +241,7 @@ impl BackendLink {
             Some(CertificateInUse::of_file(
                 Purpose::Client,
                 file,
-                link.inspector().client_certificate()?,
+                link.trust.unverified().inspector.client_certificate()?,
             ))
         };
         self.tags
@@ -312,105 +259,21 @@ impl BackendLink {
     }
 }
 
-/// TLS with a server whose certificate comes from one of the system's authorities.
-///
-/// # Errors
-/// The system has none.
-pub(crate) fn public(config: &Config) -> Result<TlsClient, SetupError> {
-    let authorities = Some(roots(None, Some(PUBLIC.as_ref()))?);
-    TlsClient::new(client_of(config, authorities.clone())?, authorities)
-}
-
 fn marks<'c>(configs: impl Iterator<Item = &'c Config>) -> Vec<Mark> {
-    let files = |(file, dir): Authorities<'_>| {
-        let files = dir.map(files_in).and_then(Result::ok).unwrap_or_default();
-        file.map(Path::to_owned).into_iter().chain(files)
-    };
-    let configs = Vec::from_iter(configs);
-    let distinct = BTreeSet::from_iter(configs.iter().map(|config| authorities(config)));
-    let own = BTreeSet::from_iter(
-        configs
-            .iter()
-            .filter_map(|config| config.certificate_for_backends()),
-    );
-    let own = own.into_iter().flat_map(|pair| [pair.cert, pair.key]);
-    distinct
-        .into_iter()
-        .flat_map(files)
-        .chain(own)
-        .map(mark)
-        .collect()
-}
-
-fn files_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
-    let entries = fs::read_dir(dir)?.take(MAX_FILES);
-    let mut files = entries
-        .map(|entry| entry.map(|entry| entry.path()))
-        .collect::<io::Result<Vec<_>>>()?;
-    files.retain(|path| path.is_file());
-    files.sort();
-    Ok(files)
-}
-
-fn client_of(
-    config: &Config,
-    authorities: Option<Vec<CertificateDer<'static>>>,
-) -> Result<Arc<ClientConfig>, SetupError> {
-    let certificate = config
-        .certificate_for_backends()
-        .filter(|_| dials_backends(config));
-    tls_client(&config.tls_policy(), certificate.as_ref(), authorities).map(Arc::new)
-}
-
-/// TLS that verifies by `authorities`, and the same without verification. Homing's key is read once.
-fn clients_of(
-    config: &Config,
-    authorities: Option<Vec<CertificateDer<'static>>>,
-) -> Result<(TlsClient, Arc<ClientConfig>), SetupError> {
-    let unverified = client_of(config, None)?;
-    if authorities.is_none() {
-        return Ok((TlsClient::new(Arc::clone(&unverified), None)?, unverified));
+    let (mut files, mut dirs) = (BTreeSet::new(), BTreeSet::new());
+    for config in configs {
+        files.extend(trust_files(&config.trust_settings()));
+        dirs.extend(config.ssl_client_ca_dir.as_deref());
     }
-    let mut client = tls_client(&config.tls_policy(), None, authorities.clone())?;
-    client.client_auth_cert_resolver = Arc::clone(&unverified.client_auth_cert_resolver);
-    Ok((TlsClient::new(Arc::new(client), authorities)?, unverified))
-}
-
-fn roots(
-    file: Option<&Path>,
-    dir: Option<&Path>,
-) -> Result<Vec<CertificateDer<'static>>, SetupError> {
-    let mut all = Vec::new();
-    if let Some(file) = file {
-        let fault = |what| SetupError::file("ssl_client_ca_file", file, what);
-        all = certificates(file).map_err(fault)?;
-    }
-    if let Some(dir) = dir {
-        let key = "ssl_client_ca_dir";
-        let files = files_in(dir).map_err(|error| SetupError::file(key, dir, error))?;
-        // Others lie there too, as a README or lists of revoked certificates.
-        let found: Vec<_> = files
-            .iter()
-            .filter_map(|file| certificates(file).ok())
-            .flatten()
-            .collect();
-        if found.is_empty() {
-            return Err(SetupError::file(
-                key,
-                dir,
-                "there is no certificate in its files",
-            ));
-        }
-        all.extend(found);
-    }
-    // A directory often has each under several names.
-    all.sort_by(|one, other| one.as_ref().cmp(other.as_ref()));
-    all.dedup();
-    Ok(all)
+    files.extend(dirs.into_iter().flat_map(files_in).flatten());
+    files.into_iter().map(mark).collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+    use std::path::{Path, PathBuf};
+
     use super::*;
     use homing_kit::authority::Pem;
     use homing_settings::{ListenAddress, Listener, ListenerKind};
@@ -423,13 +286,12 @@ mod tests {
     }
 
     #[test]
-    fn authorities_come_from_a_file_and_a_directory() {
+    fn a_change_in_the_directory_of_authorities_is_noticed() {
         let dir = tempfile::tempdir().unwrap();
         let one = write(dir.path(), "one");
         fs::copy(&one, dir.path().join("1234abcd.0")).unwrap();
         write(dir.path(), "two");
         fs::write(dir.path().join("README"), "Debian's").unwrap();
-        assert_eq!(roots(Some(&one), Some(dir.path())).unwrap().len(), 2);
         let kind = ListenerKind::Mail(homing_mail::Protocol::Imap);
         let place = ListenAddress::Tcp(([127, 0, 0, 1], 143).into());
         let mut config = Config {

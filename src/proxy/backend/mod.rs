@@ -5,7 +5,7 @@
 //! | `link` | the settings by which backends are reached, and which certificates they must have |
 //! | `tls_choice` | when TLS with a backend begins |
 //! | `pool` | backends of one listener alone |
-//! | `secured` | which backends have had TLS |
+//! | `secured` | what a login reports of its TLS |
 //! | `unreachable` | backends that this proxy cannot connect to |
 //! | `password_tests` | whether backends check passwords |
 //! | `session_probes` | asks sessions whether their backend still completes commands |

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use homing_dial::backend::UpstreamError;
-use homing_tls::TlsPeer;
+use homing_mail::backend_dialogue::DialogueError;
+use homing_tls::{TlsErrorKind, TlsPeer};
 use homing_wire::identity::BackendService;
 
 /// How long a backend may take.
@@ -26,6 +27,9 @@ pub enum ProbeFailure {
     /// Nothing has reached the server.
     #[error("cannot connect: {0}")]
     Connect(String),
+    /// The server has no TLS, or no certificate that is trusted.
+    #[error("{0:.300}")]
+    Untrusted(String),
     /// The server does not respond as it should.
     #[error("{0:.300}")]
     Response(String),
@@ -37,6 +41,12 @@ impl From<UpstreamError> for ProbeFailure {
             UpstreamError::Connect(error) => ProbeFailure::Connect(error.to_string()),
             UpstreamError::TimedOut => {
                 ProbeFailure::Response(format!("no response within {} s", PROBE_TIMEOUT.as_secs()))
+            }
+            UpstreamError::Tls(error) if error.kind() == TlsErrorKind::UntrustedPeer => {
+                ProbeFailure::Untrusted(error.explain(TlsPeer::Backend))
+            }
+            UpstreamError::Dialogue(error @ DialogueError::NoTls) => {
+                ProbeFailure::Untrusted(error.to_string())
             }
             UpstreamError::Tls(error) => ProbeFailure::Response(error.explain(TlsPeer::Backend)),
             other => ProbeFailure::Response(other.to_string()),

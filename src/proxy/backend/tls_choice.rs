@@ -1,9 +1,11 @@
 //! When TLS with a backend begins: the auth service decides first, then `mail_backend_tls`, then the port.
 
+use homing_core::locators::Locators;
 use homing_mail::Protocol;
 use homing_mail::check::{Route, RouteTls};
 use homing_mail::dialogue::backend::StartTls;
 use homing_mail::session::Destination;
+use homing_settings::backend_tls::Endpoint;
 use homing_settings::{BackendTls, Config};
 use homing_wire::identity::{BackendId, BackendService};
 
@@ -19,179 +21,138 @@ pub(crate) fn tls_mode(route: Option<&Route>, config: &Config, port: u16) -> Bac
     }
 }
 
-/// Returns `place` with the demand for STARTTLS that follows from [`tls_mode`].
+/// The destination at `endpoint`, with the demand for STARTTLS that follows from [`tls_mode`] and the exceptions.
 pub(crate) fn with_starttls(
     route: Option<&Route>,
     config: &Config,
-    place: Destination,
+    endpoint: Endpoint,
 ) -> Destination {
-    let starttls = match tls_mode(route, config, place.address.port()) {
-        BackendTls::Auto => place.starttls,
+    let address = endpoint.service;
+    let starttls = match tls_mode(route, config, address.port()) {
         BackendTls::Implicit | BackendTls::None => StartTls::Never,
-        BackendTls::StartTls
-            if config
-                .mail_backends_without_tls
-                .contains(&place.address.id()) =>
-        {
+        _ if config.tls_exceptions().allows_clear_text(endpoint) => {
             let demanded = route.map_or(RouteTls::Usual, |route| route.tls);
             demanded.starttls(StartTls::IfOffered)
         }
-        BackendTls::StartTls => StartTls::Required,
+        BackendTls::Auto | BackendTls::StartTls => StartTls::Required,
     };
-    Destination { starttls, ..place }
+    Destination { address, starttls }
 }
 
-/// The usual demand for STARTTLS where no password is sent. A backend with TLS for IMAP need not have it for LMTP.
-pub(crate) fn starttls_without_password(config: &Config, backend: BackendId) -> StartTls {
-    match config.verifies_backends() && !config.mail_backends_without_tls.contains(&backend) {
-        true => StartTls::Required,
-        false => StartTls::IfOffered,
-    }
-}
-
-/// Whether a login of any protocol fails at this backend without TLS. `usual`: the demand that follows from
-/// `ssl_client_ca_file` and from TLS that the backend has had.
+/// Whether a login of any protocol fails at this backend without TLS.
 pub(crate) fn logins_need_tls(
     route: Option<&Route>,
     config: &Config,
     backend: BackendId,
-    usual: StartTls,
+    locators: &Locators,
 ) -> bool {
     Protocol::ALL.into_iter().any(|protocol| {
         let port = route.and_then(|route| route.port);
         let port = port.unwrap_or_else(|| config.backend_port(protocol));
-        let place = Destination {
-            address: BackendService::new(backend, port),
-            starttls: usual,
-        };
+        let endpoint = Endpoint::of(BackendService::new(backend, port), locators);
         tls_mode(route, config, port) == BackendTls::Implicit
-            || with_starttls(route, config, place).starttls == StartTls::Required
+            || with_starttls(route, config, endpoint).starttls == StartTls::Required
     })
 }
 
-#[test]
-fn each_demand_for_tls_at_a_login_is_found() {
-    use BackendTls::{Auto, Implicit, None as Off, StartTls as Demanded};
-    use StartTls::{IfOffered, Required};
-    let says = |tls, port| {
-        Some(Route {
-            tls,
-            port,
-            ..Route::default()
-        })
-    };
-    let (usual, exempt) = ([10, 0, 0, 1], [10, 0, 0, 2]);
-    for (route, mode, (ip, pop3_port), starttls, expected) in [
-        (None, Auto, (usual, 110), IfOffered, false),
-        (None, Auto, (usual, 110), Required, true),
-        (None, Auto, (usual, 995), IfOffered, true),
-        (None, Demanded, (usual, 110), IfOffered, true),
-        (None, Demanded, (exempt, 110), IfOffered, false),
-        (None, Implicit, (exempt, 110), IfOffered, true),
-        (None, Off, (usual, 995), Required, false),
-        (
-            says(RouteTls::Usual, None),
-            Auto,
-            (usual, 110),
-            IfOffered,
-            false,
-        ),
-        (
-            says(RouteTls::Usual, Some(993)),
-            Auto,
-            (usual, 110),
-            IfOffered,
-            true,
-        ),
-        (
-            says(RouteTls::StartTls, None),
-            Off,
-            (exempt, 110),
-            IfOffered,
-            true,
-        ),
-        (
-            says(RouteTls::Implicit, None),
-            Off,
-            (usual, 110),
-            IfOffered,
-            true,
-        ),
-    ] {
-        let mut config = Config {
-            mail_backend_tls: mode,
-            mail_backends_without_tls: vec![exempt.into()],
-            ..Config::default()
-        };
-        config.backend_port[Protocol::Pop3 as usize] = pop3_port;
-        let found = logins_need_tls(route.as_ref(), &config, ip.into(), starttls);
-        assert_eq!(found, expected, "{route:?} {mode:?} {ip:?} {pop3_port}");
-    }
-}
-
-#[test]
-fn the_auth_service_then_the_setting_then_the_port_choose_tls() {
+#[cfg(test)]
+mod tests {
     use BackendTls::{Auto, Implicit, None as Off, StartTls as Demanded};
     use StartTls::{IfOffered, Never, Required};
-    let says = |tls, port| {
+    use homing_settings::network::SystemNetwork;
+    use homing_settings::{Sockets, parse};
+
+    use super::*;
+
+    const OTHER: [u8; 4] = [192, 0, 2, 1];
+    const LISTED: [u8; 4] = [192, 0, 2, 2];
+    const OWN: [u8; 4] = [127, 0, 0, 1];
+
+    fn config(mode: BackendTls) -> Config {
+        let text = "backends = '192.0.2.1'\nmail_backends_without_tls = '192.0.2.2'";
+        let loaded = parse("t".as_ref(), text, &SystemNetwork, &Sockets::Unseen);
+        Config {
+            mail_backend_tls: mode,
+            own_networks: Vec::new(),
+            ..loaded.unwrap().settings
+        }
+    }
+
+    fn says(tls: RouteTls, port: Option<u16>) -> Option<Route> {
         Some(Route {
             tls,
             port,
             ..Route::default()
         })
-    };
-    let (usual, exempt) = ([10, 0, 0, 1], [10, 0, 0, 2]);
-    for (route, mode, (ip, port), expected) in [
-        (None, Auto, (usual, 143), (Auto, IfOffered)),
-        (None, Auto, (usual, 465), (Implicit, Never)),
-        (None, Off, (usual, 993), (Off, Never)),
-        (None, Demanded, (usual, 143), (Demanded, Required)),
-        (None, Demanded, (exempt, 143), (Demanded, IfOffered)),
-        (
-            says(RouteTls::Usual, Some(993)),
-            Auto,
-            (usual, 993),
-            (Implicit, Never),
-        ),
-        (
-            says(RouteTls::Implicit, Some(143)),
-            Off,
-            (usual, 143),
-            (Implicit, Never),
-        ),
-        (
-            says(RouteTls::StartTls, None),
-            Off,
-            (exempt, 143),
-            (Demanded, Required),
-        ),
-        (
-            says(RouteTls::StartTls, None),
-            Auto,
-            (usual, 993),
-            (Implicit, Never),
-        ),
-        (
-            says(RouteTls::StartTls, Some(143)),
-            Implicit,
-            (usual, 143),
-            (Demanded, Required),
-        ),
-    ] {
-        let config = Config {
-            mail_backend_tls: mode,
-            mail_backends_without_tls: vec![exempt.into()],
-            ..Config::default()
-        };
-        let place = Destination {
-            address: (ip, port).into(),
-            starttls: IfOffered,
-        };
-        let route = route.as_ref();
-        let chosen = (
-            tls_mode(route, &config, port),
-            with_starttls(route, &config, place).starttls,
-        );
-        assert_eq!(chosen, expected, "{route:?} {mode:?} {port}");
+    }
+
+    #[test]
+    fn each_demand_for_tls_at_a_login_is_found() {
+        for (route, mode, (ip, pop3_port), expected) in [
+            (None, Auto, (OTHER, 110), true),
+            (None, Auto, (OWN, 110), false),
+            (None, Auto, (OWN, 995), true),
+            (None, Demanded, (OWN, 110), true),
+            (None, Demanded, (LISTED, 110), false),
+            (None, Implicit, (LISTED, 110), true),
+            (None, Off, (OTHER, 995), false),
+            (says(RouteTls::Usual, None), Auto, (OWN, 110), false),
+            (says(RouteTls::Usual, Some(993)), Auto, (OWN, 110), true),
+            (says(RouteTls::StartTls, None), Off, (LISTED, 110), true),
+            (says(RouteTls::Implicit, None), Off, (OWN, 110), true),
+        ] {
+            let mut config = config(mode);
+            config.backend_port[Protocol::Pop3 as usize] = pop3_port;
+            let found = logins_need_tls(route.as_ref(), &config, ip.into(), &Locators::default());
+            assert_eq!(found, expected, "{route:?} {mode:?} {ip:?} {pop3_port}");
+        }
+    }
+
+    #[test]
+    fn the_auth_service_then_the_setting_then_the_port_choose_tls() {
+        let (usual, implicit, starttls) = (RouteTls::Usual, RouteTls::Implicit, RouteTls::StartTls);
+        for (route, mode, (ip, port), expected) in [
+            (None, Auto, (OTHER, 143), (Auto, Required)),
+            (None, Auto, (LISTED, 143), (Auto, IfOffered)),
+            (None, Auto, (OWN, 143), (Auto, IfOffered)),
+            (None, Auto, (OTHER, 465), (Implicit, Never)),
+            (None, Off, (OTHER, 993), (Off, Never)),
+            (None, Demanded, (OWN, 143), (Demanded, Required)),
+            (None, Demanded, (LISTED, 143), (Demanded, IfOffered)),
+            (
+                says(usual, Some(993)),
+                Auto,
+                (OTHER, 993),
+                (Implicit, Never),
+            ),
+            (
+                says(implicit, Some(143)),
+                Off,
+                (OTHER, 143),
+                (Implicit, Never),
+            ),
+            (
+                says(starttls, None),
+                Off,
+                (LISTED, 143),
+                (Demanded, Required),
+            ),
+            (says(starttls, None), Auto, (OWN, 143), (Demanded, Required)),
+            (says(starttls, None), Auto, (OTHER, 993), (Implicit, Never)),
+            (
+                says(starttls, Some(143)),
+                Implicit,
+                (OTHER, 143),
+                (Demanded, Required),
+            ),
+        ] {
+            let (config, route) = (config(mode), route.as_ref());
+            let endpoint = Endpoint::of((ip, port).into(), &Locators::default());
+            let chosen = (
+                tls_mode(route, &config, port),
+                with_starttls(route, &config, endpoint).starttls,
+            );
+            assert_eq!(chosen, expected, "{route:?} {mode:?} {ip:?} {port}");
+        }
     }
 }

@@ -31,7 +31,6 @@ use crate::auth::penalties::SharedPenalties;
 use crate::backend::doveadm_passwords::{doveadm_passwords, doveadm_warning};
 use crate::backend::link::BackendLink;
 use crate::backend::pool::{Group, ListenerSpec, Pool, group_of};
-use crate::backend::secured::Secured;
 use crate::limits::session_limit::{SessionLimit, mail_sessions};
 use crate::origin::is_in;
 use homing_certificates::client_authorities::{ClientAuthorities, CrlStatus};
@@ -75,7 +74,6 @@ pub struct ServiceBuilder {
     pub(super) passed: Vec<Mechanism>,
     /// Which names are one mailbox.
     pub names: Rules,
-    pub(super) secured: Arc<Secured>,
     pub(super) penalties: Arc<SharedPenalties>,
     /// Most connections of clients at a time.
     pub(super) limit: SessionLimit,
@@ -307,18 +305,6 @@ fn pools(settings: &Config) -> BTreeMap<SocketAddr, Arc<Pool>> {
     settings.listeners.iter().filter_map(pool).collect()
 }
 
-/// `is_kept`: the next process knows which backends have had TLS.
-fn warn_unverified(is_kept: bool) {
-    tracing::warn!(
-        "certificates of backends are not verified: set ssl_client_ca_file, or a man in the middle can read passwords"
-    );
-    if !is_kept {
-        tracing::warn!(
-            "a restart forgets which backends have had TLS, and they may do without it then: set state_path"
-        );
-    }
-}
-
 impl ServiceBuilder {
     /// The builder for these settings; `None`: they have no listener for mail clients.
     ///
@@ -351,7 +337,6 @@ impl ServiceBuilder {
         let name = nix::unistd::gethostname().unwrap_or_default();
         let name = name.to_string_lossy();
         let store = settings.mail_store().filter(Store::has_folder);
-        let stored = |kind| store.as_ref().map(|store| store.file(kind));
         let kept = own_certificate_file(settings).filter(|_| store.is_some());
         let own = own_certificate(&name, kept.as_ref(), restored.own_certificate);
         let (self_signed, own_certificate) = own.map_err(|_| SetupError::ServerTls)?;
@@ -359,11 +344,7 @@ impl ServiceBuilder {
             self_signed,
             configured: OnceLock::new(),
         });
-        let secured = Secured::open(stored(FileKind::TLS_BACKENDS), shared.clone());
         let files = files.map_or_else(|| ProxyFiles::read(settings), Ok)?;
-        if settings.for_any_backend(|it| !it.verifies_backends()) {
-            warn_unverified(store.is_some());
-        }
         let limit = mail_sessions(settings);
         let tickets = Arc::new(TicketKeys::new(
             files.ticket_secrets,
@@ -383,7 +364,6 @@ impl ServiceBuilder {
             passed: Vec::new(),
             link: files.link,
             names: files.names,
-            secured: Arc::new(secured),
             penalties: Arc::new(penalties.restoring(restored.penalties)),
             limit,
             host: match settings.hostname.as_str() {

@@ -49,7 +49,6 @@ impl Transfer for ServiceBuilder {
             password_check: _,
             doveadm: _,
             names: _,
-            secured: _,
             limit: _,
             time_zone: _,
             host: _,

@@ -71,7 +71,6 @@ mod tests {
             hasher: Default::default(),
             password_tests: Default::default(),
             registry: Arc::default(),
-            secured: Arc::default(),
             renamed_left: 0,
             is_local: true,
         };

@@ -18,12 +18,12 @@ mod user_hasher;
 
 use std::sync::Arc;
 
-use homing_mail::session::Destination;
-
 use self::user_hasher::UserHasher;
+use homing_settings::backend_tls::Endpoint;
+
 use crate::backend::link::BackendLink;
 use crate::backend::password_tests::records::{TestResults, TestedServer};
-use crate::backend::secured::{Secured, ServerRole};
+use crate::backend::secured::ServerRole;
 use crate::messages::upgrade::Succession;
 use crate::registry::{LiveSession, Registry, SessionInfo, UserPlaces};
 use crate::thread_link::ThreadLink;
@@ -54,13 +54,12 @@ pub(super) struct Placement {
     hasher: UserHasher,
     password_tests: TestResults,
     registry: Arc<Registry>,
-    secured: Arc<Secured>,
     /// How many more sessions may be found renamed in this round.
     renamed_left: usize,
     is_local: bool,
 }
 
-/// Where a mailbox is. For a login `Place` is a [`Destination`].
+/// Where a mailbox is. For a login `Place` is a [`Destination`](homing_mail::session::Destination).
 pub(super) enum UserBackend<Place = BackendId> {
     /// The user belongs at this backend.
     At(Place),
@@ -88,7 +87,6 @@ impl Placement {
             hasher: UserHasher::default(),
             password_tests: TestResults::default(),
             registry: Arc::clone(&link.registry),
-            secured: Arc::clone(&link.secured),
             renamed_left: MOST_RENAMED,
             is_local: true,
         }
@@ -145,21 +143,23 @@ impl Placement {
         backends.any(|known| known.id == backend && known.shown.down)
     }
 
-    /// The destination for a backend that is reached by the general settings.
-    pub fn at(&self, address: BackendService, role: ServerRole) -> Destination {
-        let starttls = self.secured.starttls(address, role);
-        Destination { address, starttls }
+    /// A port of a backend, at the backend's present address.
+    pub fn endpoint(&mut self, service: BackendService) -> Endpoint {
+        if service.id().is_named() {
+            return Endpoint::of(service, &self.snapshot.load().locators);
+        }
+        let address = Some(service.id().default_locator());
+        Endpoint { service, address }
     }
 
-    /// The destination for a backend that is reached by `link`.
-    pub fn at_by(
-        &self,
-        link: &BackendLink,
-        address: BackendService,
-        role: ServerRole,
-    ) -> Destination {
-        let starttls = self.secured.starttls_by(link.config(), address, role);
-        Destination { address, starttls }
+    /// [`Placement::endpoint`] for a login.
+    pub fn at(&mut self, service: BackendService, _: ServerRole) -> Endpoint {
+        self.endpoint(service)
+    }
+
+    /// [`Placement::endpoint`] for a login at a backend whose tag has settings of its own.
+    pub fn at_by(&mut self, _: &BackendLink, service: BackendService, _: ServerRole) -> Endpoint {
+        self.endpoint(service)
     }
 
     /// The link of a backend whose tag has settings of its own.

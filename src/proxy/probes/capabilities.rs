@@ -15,6 +15,7 @@ use homing_mail::capability_probe::{CapabilityProbe, Offered, Trust};
 use homing_wire::identity::{BackendId, BackendService};
 use homing_wire::words::counted;
 
+use super::TlsOffers;
 use super::auth_offers::Offers;
 use super::common_offer::TagOffers;
 use super::missing_mechanisms::MissingMechanisms;
@@ -23,7 +24,6 @@ use super::utf8_offers::Utf8Offers;
 use crate::auth::password_check::PasswordCheck;
 use crate::backend::link::BackendLink;
 use crate::backend::pool::Group;
-use crate::backend::secured::{Secured, ServerRole};
 use crate::config::{Common, ServiceBuilder};
 use crate::listen::listeners::Listeners;
 use crate::mail_proxy::MailProxy;
@@ -32,7 +32,6 @@ use homing_core::Mono;
 use homing_dial::backend::{InquiryResult, UpstreamError, inquire_all};
 use homing_os::clock;
 use homing_os::sandbox::{self, Files};
-use homing_settings::BackendTls;
 use homing_tls::TlsPeer;
 
 /// How often the list of backends is looked at.
@@ -63,7 +62,7 @@ struct ProbedBackend {
 pub(super) struct CapabilityProbes {
     targets: Targets,
     listeners: Arc<Listeners>,
-    secured: Arc<Secured>,
+    tls_offers: TlsOffers,
     known: BTreeMap<(BackendId, u16), ProbedBackend>,
     tags: TagOffers,
     /// The link by which `known` was asked.
@@ -81,7 +80,7 @@ impl CapabilityProbes {
     pub fn new(
         targets: Targets,
         listeners: Arc<Listeners>,
-        secured: Arc<Secured>,
+        tls_offers: TlsOffers,
         proxy: Arc<MailProxy>,
     ) -> CapabilityProbes {
         CapabilityProbes {
@@ -89,7 +88,7 @@ impl CapabilityProbes {
             link: listeners.link(),
             targets,
             listeners,
-            secured,
+            tls_offers,
             known: BTreeMap::new(),
             counted: BTreeMap::new(),
             proxy,
@@ -111,7 +110,6 @@ impl CapabilityProbes {
             self.look(stopped);
             self.utf8
                 .look(&self.listeners, self.targets.snapshot(), FIRST_TIMEOUTS[0]);
-            self.secured.save_unconfined(clock::mono());
             let duplicates = take_saved_duplicates(self.listeners.link().config());
             self.proxy.routed.count_duplicates(duplicates);
             if stopped.recv_timeout(BACKEND_SCAN_INTERVAL) != Err(RecvTimeoutError::Timeout) {
@@ -195,7 +193,6 @@ impl CapabilityProbes {
             }
             self.ask(some, PROBE_TIMEOUT);
             self.settle_trust(some);
-            self.secured.save_unconfined(clock::mono());
         }
         // Backends that are down may have been removed.
         if has_gone || !due.is_empty() || self.tags.has_absent() {
@@ -281,7 +278,6 @@ impl CapabilityProbes {
                 }
                 Err(_) => RETRY_INTERVAL,
             });
-            let link = self.targets.link_to(*to);
             let known = self
                 .known
                 .entry((to.id(), to.port()))
@@ -308,10 +304,6 @@ impl CapabilityProbes {
             match answer {
                 Ok((offered, own)) => {
                     known.own = own;
-                    let mode = link.config().backend_tls_at(to.port());
-                    if offered.starttls || mode == BackendTls::Implicit {
-                        self.secured.note(*to, ServerRole::of(*protocol));
-                    }
                     known.offered = Some(offered);
                 }
                 // Health checks, and logins that fail, say that a backend is bad.
@@ -321,6 +313,12 @@ impl CapabilityProbes {
                 ),
             }
         }
+        let with_tls = self.known.iter().filter(|(_, known)| {
+            let offered = known.offered.as_ref();
+            offered.is_some_and(|offered| offered.starttls)
+        });
+        let ports = with_tls.map(|(&(backend, port), _)| BackendService::new(backend, port));
+        self.tls_offers.store(Arc::new(ports.collect()));
     }
 
     /// Names backends to which all clients seem to be one.

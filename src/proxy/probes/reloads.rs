@@ -12,6 +12,7 @@ use homing_os::files::Mark;
 use homing_os::sandbox::{self, Files, run_unconfined};
 use homing_settings::files::SetupError;
 
+use crate::backend::link::BackendLink;
 use crate::listen::listeners::Listeners;
 use crate::mail_proxy::MailProxy;
 use homing_certificates::client_authorities::{ClientAuthorities, CrlStatus};
@@ -26,6 +27,27 @@ struct RejectedFiles {
     marks: Vec<Mark>,
     error: String,
     retry_at: Mono,
+}
+
+/// Reads the files of `link` again, and puts them in force.
+///
+/// # Errors
+/// A file cannot be used, and `link` stays.
+pub(super) fn reload_link(
+    listeners: &Listeners,
+    link: &Arc<BackendLink>,
+) -> Result<(), SetupError> {
+    let new = link.again()?;
+    listeners.change(|services| {
+        // A reload may have been faster.
+        let is_known = Arc::ptr_eq(&services.link, link);
+        if is_known {
+            services.link = Arc::new(new);
+        }
+        is_known
+    });
+    tracing::info!("the CA certificates for backends were reloaded, with the pins");
+    Ok(())
 }
 
 pub(super) struct Reloads {
@@ -63,7 +85,7 @@ impl Reloads {
         }
     }
 
-    /// Reads the CAs of backends, and Homing's certificate for them, if a file has changed.
+    /// Reads the CAs and pins of backends, and Homing's certificate for them, if a file has changed.
     fn reload_for_backends(&mut self) {
         let link = self.listeners.link();
         let Some(marks) = link
@@ -72,18 +94,8 @@ impl Reloads {
         else {
             return;
         };
-        match link.again() {
-            Ok(new) => {
-                self.listeners.change(|services| {
-                    // A reload may have been faster.
-                    let is_known = Arc::ptr_eq(&services.link, &link);
-                    if is_known {
-                        services.link = Arc::new(new);
-                    }
-                    is_known
-                });
-                tracing::info!("the CA certificates for backends were reloaded");
-            }
+        match reload_link(&self.listeners, &link) {
+            Ok(()) => {}
             Err(error) => {
                 tracing::error!("the CA certificates for backends were not reloaded: {error}");
                 self.refused_for_backends = marks;

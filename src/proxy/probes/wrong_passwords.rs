@@ -15,19 +15,18 @@ use homing_core::records::{RecordChange, Records};
 use homing_core::ring::RingView;
 use homing_dial::backend::{ProxyHeader, UpstreamError, inquire_all};
 use homing_mail::origin::{Hello, Origin};
-use homing_mail::session::Destination;
 use homing_mail::wrong_password::{RepeatedLogin, WrongPasswordDialogue, WrongPasswordResult};
 use homing_os::sandbox::{self, Files};
 use homing_os::threads::{self, Cpus};
 use homing_os::{clock, random};
 use homing_settings::Config;
+use homing_settings::backend_tls::Endpoint;
 use homing_user_table::UserTable;
 use homing_wire::identity::BackendService;
 
 use super::targets::Targets;
 use crate::backend::password_tests::records::{Claim, TestState, TestedServer};
 use crate::backend::password_tests::{PasswordTest, RecordRing};
-use crate::backend::secured::{Secured, ServerRole};
 use crate::backend::tls_choice::with_starttls;
 use crate::listen::listeners::Listeners;
 use crate::listen::test_logins::random_documentation_address;
@@ -62,7 +61,6 @@ struct Response {
 pub(super) struct WrongPasswords {
     pub user_table: Arc<UserTable>,
     pub listeners: Arc<Listeners>,
-    pub secured: Arc<Secured>,
     pub proxy: Arc<MailProxy>,
 }
 
@@ -261,8 +259,8 @@ impl WrongPasswords {
             }
         };
         let link = targets.link_to(address);
-        let starttls = (self.secured).starttls_by(link.config(), address, ServerRole::of(protocol));
-        let place = with_starttls(None, link.config(), Destination { address, starttls });
+        let endpoint = Endpoint::of(address, &targets.snapshot().locators);
+        let place = with_starttls(None, link.config(), endpoint);
         let origin = origin_of(&test.login, &self.config());
         let mut plan = targets.plan((protocol, address));
         if plan.header != ProxyHeader::None {

@@ -15,8 +15,6 @@ pub(super) struct HoldRules {
     pub waits_for_migration: bool,
     /// Closing the backend's connection ends a request there.
     pub can_be_cancelled: bool,
-    /// The backend gets a password, so STARTTLS is as strict as for a login.
-    pub sends_password: bool,
     /// `homing why` shows requests that have failed.
     pub lists_failures: bool,
 }
@@ -27,7 +25,6 @@ const DELIVERY: HoldRules = HoldRules {
     names_recipients: true,
     waits_for_migration: true,
     can_be_cancelled: true,
-    sends_password: false,
     lists_failures: true,
 };
 
@@ -45,7 +42,6 @@ const COMMAND: HoldRules = HoldRules {
     names_recipients: false,
     waits_for_migration: false,
     can_be_cancelled: false,
-    sends_password: true,
     lists_failures: true,
 };
 

@@ -23,8 +23,7 @@ use super::hold::{Held, Hold, HoldState, TableEntry};
 use super::hold_rules::HoldRules;
 use super::link::RoutedLink;
 use super::passdb::{PassdbAnswer, PassdbQuestion};
-use crate::backend::secured::ServerRole;
-use crate::backend::tls_choice::{starttls_without_password, with_starttls};
+use crate::backend::tls_choice::with_starttls;
 use crate::placement::UserBackend;
 use crate::placement::confirm::{SecondLook, TableAccess};
 use crate::placement::home_gate::{self, Closed, HomeGate};
@@ -294,16 +293,8 @@ impl Client {
         // The settings refuse a Unix socket without a port for backends.
         let port = config.routed_backend_port(spec.protocol, spec.address);
         let address = BackendService::new(backend, route.port.or(port).unwrap_or_default());
-        let starttls = match HoldRules::of(&self.service).sends_password {
-            true => {
-                env.placement
-                    .at_by(link, address, ServerRole::Mailbox)
-                    .starttls
-            }
-            false => starttls_without_password(config, backend),
-        };
-        let Destination { starttls, .. } =
-            with_starttls(Some(route), config, Destination { address, starttls });
+        let endpoint = env.placement.endpoint(address);
+        let Destination { starttls, .. } = with_starttls(Some(route), config, endpoint);
         Target {
             address,
             starttls,

@@ -5,11 +5,13 @@
 //! | `error` | why a file that the settings name cannot be used |
 //! | `names` | the rules for names, with the file of aliases |
 //! | `password` | a file with a password, or with several during a rotation |
+//! | `pins` | the pinned keys of backends |
 //! | `secrets` | which files have secrets, and whether others can read them |
 
 mod error;
 mod names;
 mod password;
+pub(crate) mod pins;
 mod secrets;
 
 use std::collections::BTreeSet;
@@ -18,6 +20,7 @@ use std::path::PathBuf;
 pub use error::SetupError;
 pub use names::names;
 pub use password::{read_password, read_passwords};
+pub use pins::{Pins, read_pins};
 
 use crate::Config;
 use crate::mail::serves_mail;

@@ -34,10 +34,10 @@ pub(super) fn import(import: &mut Import<'_>, access: &Access) -> Vec<Found> {
     found
 }
 
-const BACKEND_TLS: &str = "Homing uses STARTTLS with each backend that offers it, and Dovecot's proxy only if the passdb \
-                           says so. With TLS a backend's default limits allow 100 sessions. First set service_count = 0 \
-                           for the login services of the backends (2.4: restart_request_count = unlimited): see \
-                           docs/guides/backends.md";
+const BACKEND_TLS: &str = "Homing needs TLS and a trusted certificate at each backend: run homing backend trust. \
+                           Dovecot's proxy uses TLS only if the passdb says so. With TLS a backend's default limits \
+                           allow 100 sessions. First set service_count = 0 for the login services of the backends \
+                           (2.4: restart_request_count = unlimited): see docs/guides/backends.md";
 
 /// Whether a service runs such processes.
 pub(super) fn runs(service: &Section, process: &str) -> bool {

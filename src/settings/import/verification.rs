@@ -1,7 +1,7 @@
 //! By which CAs Homing verifies backends.
 //!
 //! Dovecot verifies a backend if the passdb returns `ssl` or `starttls`, by the system's CAs unless others are set.
-//! Homing verifies only with CAs in its file, and then every backend. So the file gets CAs wherever Dovecot may have
+//! Without CAs in its file Homing verifies no backend at its own machine. So the file gets CAs wherever Dovecot may have
 //! verified.
 
 use std::fmt;
@@ -49,6 +49,9 @@ impl fmt::Display for Demand {
 pub(super) fn import(import: &mut Import<'_>) {
     let root = import.root;
     let demand = demand(root);
+    if accepts_any_certificate(root) {
+        import.carry(key::ssl_client_require_valid_cert, "no");
+    }
     let (file, dir) = (key::ssl_client_ca_file, key::ssl_client_ca_dir);
     let has_own_of_23 = root.peek(OF_23).is_some_and(|value| !value.is_empty());
     let sources = if demand.is_some() && has_own_of_23 {
@@ -91,10 +94,14 @@ pub(super) fn import(import: &mut Import<'_>) {
     }
 }
 
+fn accepts_any_certificate(root: &Section) -> bool {
+    let name = key::ssl_client_require_valid_cert.name;
+    root.inspect(name).is_some() && !root.everywhere(name).iter().any(|set| is_yes(&set.value))
+}
+
 /// `None`: Dovecot has verified no backend.
 fn demand(root: &Section) -> Option<Demand> {
-    let name = "ssl_client_require_valid_cert";
-    if root.inspect(name).is_some() && !root.everywhere(name).iter().any(|set| is_yes(&set.value)) {
+    if accepts_any_certificate(root) {
         return None;
     }
     let sections = Vec::from_iter([root].into_iter().chain(root.scopes()));

@@ -15,6 +15,7 @@ use crate::listening::own_address;
 use crate::listening::own_backends;
 use crate::listening::own_logins;
 use crate::listening::role::{self, HandedSocket};
+use crate::proxy::backend_tls;
 use crate::proxy::mail;
 use crate::proxy::mail_auth::MailAuth;
 use crate::schema::table::Spec;
@@ -56,6 +57,7 @@ pub(crate) fn resolve(
     sockets: &Sockets,
     problems: &mut Problems<'_>,
 ) -> Config {
+    s.pin_file = crate::files::pins::beside(problems.file);
     s.has_default_state_path = document.place(key::state_path).is_none();
     if s.has_default_state_path {
         s.state_path = network.default_state_path(problems.file);
@@ -112,8 +114,6 @@ pub(crate) fn resolve(
     s.has_lmtp_backend_timeout = document.place(key::lmtp_backend_timeout).is_some();
     s.has_move_limit = document.place(key::director_max_parallel_moves).is_some();
     s.has_usual_checks = s.health_checks.is_empty();
-    let has_names = named_backends::has_any(document.list(key::director_mail_servers));
-    health::add_usual(&mut s, has_names);
     mail::check_backend_tls(document, &s, problems);
     let (proxies, backends) = (key::director_servers, key::director_mail_servers);
     let (proxies, at) = (document.list(proxies), document.place(backends));
@@ -124,6 +124,8 @@ pub(crate) fn resolve(
         (s.director_servers, s.own_member) = servers::proxies(proxies, &ring, network, problems);
     }
     named_backends::resolve(backends, at, &mut s, network, problems);
+    s.own_networks = backend_tls::own_networks(&s, network);
+    health::add_usual(&mut s, named_backends::has_any(backends));
     s.mail_auth = MailAuth::of(document, &s, network, problems);
     own_logins::check(document, &s, problems);
     s.user_map = UserMapSource::of(document, network, problems);

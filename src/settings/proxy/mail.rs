@@ -87,7 +87,7 @@ pub(crate) fn check_backend_tls(document: &Document, config: &Config, problems: 
             ),
         );
     }
-    if mode == BackendTls::None && config.verifies_backends() {
+    if mode == BackendTls::None && config.names_ca() {
         let authorities = [key::ssl_client_ca_file, key::ssl_client_ca_dir];
         warn(
             authorities.into_iter().find_map(|it| document.place(it)),

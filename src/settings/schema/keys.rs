@@ -169,23 +169,24 @@ pub static HEALTH_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
             "tls",
             "no, yes or starttls",
             "No TLS, implicit TLS, or STARTTLS. Default: yes at 993, 995 and 465 and where logins \
-             begin with TLS, then verified only with tls_ca; else no.",
+             begin with TLS. Elsewhere a check with a user has the TLS of logins, and any other has none.",
         ),
         key(
             "tls_verify",
             "true or false",
-            "Whether an invalid certificate fails the check. Default true.",
+            "Whether an invalid certificate fails the check. Default true, except for a check without tls, tls_ca and user.",
         ),
         key(
             "tls_ca",
             "an absolute path",
-            "PEM file with the CA certificates that sign those of the backends. Required to verify them. Not with \
-         tls_verify = false.",
+            "PEM file with the CA certificates that sign those of the backends. Default: the CAs, pins and \
+             exceptions of logins. Not with tls_verify = false.",
         ),
         key(
             "tls_name",
             "a host name or an address",
-            "The name that certificates must have. Default: the backend's host name, or its address.",
+            "The name that certificates must have. Default: without tls_ca that of logins, else the backend's host \
+             name, or its address.",
         ),
         key(
             "user",

@@ -50,6 +50,10 @@ macro_rules! declare_settings {
             pub older_names: Vec<&'static str>,
             /// How many `[[listener]]` tables the file has. One table can make several of `listeners`.
             pub listener_tables: usize,
+            /// This machine's own addresses when the file was read.
+            pub own_networks: Vec<IpNet>,
+            /// The file of `homing backend trust`, which need not exist. `None`: the settings come from no file.
+            pub pin_file: Option<PathBuf>,
             /// The `[[tag]]` tables, each with another name.
             pub tags: Vec<TagSettings>,
         }
@@ -87,6 +91,8 @@ macro_rules! declare_settings {
                     listeners: Vec::new(),
                     under_master: None,
                     relays: Vec::new(),
+                    own_networks: Vec::new(),
+                    pin_file: None,
                     health_checks: Vec::new(),
                     has_usual_checks: false,
                     has_lmtp_backend_timeout: false,

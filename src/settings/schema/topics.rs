@@ -114,6 +114,7 @@ pub(super) static TOPICS: [Topic; 16] = [
             key::mail_backends_without_tls,
             key::ssl_client_ca_file,
             key::ssl_client_ca_dir,
+            key::ssl_client_require_valid_cert,
             key::ssl_client_cert_file,
             key::ssl_client_key_file,
         ],

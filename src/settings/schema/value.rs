@@ -5,13 +5,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use homing_mail::Protocol;
-use homing_wire::identity::BackendId;
 use ipnet::IpNet;
 
 use super::table::Spec;
-use crate::grammar::backend_name::named_backend;
 use crate::grammar::kinds::{self, Kind, show_size, show_time};
-use crate::grammar::{ranges, written};
+use crate::grammar::written;
 use crate::listening::listener;
 use crate::proxy::mail_auth::MailAuth;
 use crate::tier::user_map::UserMapSource;
@@ -172,7 +170,6 @@ shown! {
     Option<UserMapSource>: Text => |source| joined(source, |it| it);
     Vec<PathBuf>: List => |paths| joined(paths, |it| it.display());
     Vec<IpAddr>: List => |addresses| joined(addresses, |it| it);
-    Vec<BackendId>: List => |backends| joined(backends, |backend| backend);
     Vec<SocketAddr>: List => |addresses| joined(addresses, |it| it);
     Vec<ConfiguredBackend>: List => |servers| joined(servers, written::configured_backend);
     Vec<IpNet>: List, "networks, as 10.0.0.0/8" => |networks| joined(networks, |it| it);
@@ -229,29 +226,6 @@ impl FromText for Vec<IpNet> {
     fn set(&mut self, _: &Spec, text: &str) -> Result<(), InvalidValue> {
         let accepted = Self::ACCEPTED;
         self.push(listener::network(text).map_err(|it| InvalidValue { accepted, ..it })?);
-        Ok(())
-    }
-}
-
-impl FromText for Vec<IpAddr> {
-    fn set(&mut self, _: &Spec, text: &str) -> Result<(), InvalidValue> {
-        self.push(text.parse().map_err(|_| InvalidValue {
-            what: ranges::refusal(text).unwrap_or_else(|| format!("'{text}' is not an IP address")),
-            accepted: Some("addresses of backends"),
-        })?);
-        Ok(())
-    }
-}
-
-impl FromText for Vec<BackendId> {
-    fn set(&mut self, spec: &Spec, text: &str) -> Result<(), InvalidValue> {
-        if let Some(backend) = named_backend(text) {
-            self.push(backend.map_err(|error| error.to_string())?);
-            return Ok(());
-        }
-        let mut addresses: Vec<IpAddr> = Vec::new();
-        addresses.set(spec, text)?;
-        self.extend(addresses.into_iter().map(BackendId::new));
         Ok(())
     }
 }

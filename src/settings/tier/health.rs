@@ -140,6 +140,8 @@ fn with_usual(written: Vec<HealthCheck>, config: &Config, has_names: bool) -> Ve
     for check in checks.iter_mut().filter(|it| it.tls != CheckTls::No) {
         check.tls_policy = config.tls_policy();
         check.tls_certificate = config.certificate_for_backends();
+        let needs_trust = check.tls_follows_logins || check.verifies_as_logins();
+        check.tls_trust = needs_trust.then(|| config.trust_settings());
     }
     checks
 }
@@ -157,12 +159,14 @@ pub(super) fn only_alert_for_submission(defaults: &mut [HealthCheck]) {
     }
 }
 
-/// Makes a usual check verify certificates, if logins do so at all backends and a check can have their CAs. A named
-/// backend's address may pass to another server, which must not pass the check in its place.
+/// Makes a usual check verify certificates, if the settings name a CA for all backends. A named backend's address may
+/// pass to another server, which must not pass the check in its place.
 fn verify_as_logins(check: &mut HealthCheck, config: &Config) {
     let has_only_ca_file =
         config.ssl_client_ca_file.is_some() && config.ssl_client_ca_dir.is_none();
-    if !has_only_ca_file || !config.mail_backends_without_tls.is_empty() {
+    let has_exception =
+        !config.ssl_client_require_valid_cert || !config.mail_backends_without_tls.is_empty();
+    if !has_only_ca_file || has_exception {
         return;
     }
     check.tls = match config.backend_tls_at(check.port) {
@@ -172,7 +176,6 @@ fn verify_as_logins(check: &mut HealthCheck, config: &Config) {
     };
     check.tls_verify = true;
     check.tls_ignores_dates = true;
-    check.tls_ca.clone_from(&config.ssl_client_ca_file);
     check.tls_name.clone_from(&config.mail_backend_tls_name);
 }
 
@@ -194,6 +197,8 @@ pub(super) fn new(protocol: Protocol, port: u16) -> HealthCheck {
         tls_verify: true,
         tls_ignores_dates: false,
         tls_ca: None,
+        tls_follows_logins: false,
+        tls_trust: None,
         tls_name: None,
         tls_policy: Default::default(),
         tls_certificate: None,
@@ -211,6 +216,13 @@ pub(super) fn new(protocol: Protocol, port: u16) -> HealthCheck {
         backends: BTreeSet::new(),
         haproxy: None,
         source: None,
+    }
+}
+
+impl HealthCheck {
+    /// Whether the check judges certificates by the CAs, pins and exceptions of logins.
+    pub fn verifies_as_logins(&self) -> bool {
+        self.tls != CheckTls::No && self.tls_verify && self.tls_ca.is_none()
     }
 }
 
@@ -279,10 +291,6 @@ impl WrittenCheck {
             problems.error(Some(self.at), &key, what, accepted);
             return None;
         }
-        if check.user.is_some() && check.tls == CheckTls::No {
-            let what = format!("The password crosses the network in clear text{place}: set tls");
-            problems.warning(Some(self.at), "health_check.password_file", what);
-        }
         Some(check)
     }
 }
@@ -310,10 +318,17 @@ fn follow_tag(
             (BackendTls::None, _) | (_, CheckTls::No) => CheckTls::No,
             _ => CheckTls::StartTls,
         };
-        if is_for_all || !keys.contains("tls") || tls == check.tls {
+        if check.user.is_some() && !keys.contains("tls") {
+            // `complete` gives it the TLS of the tag's logins.
+            check.port = port;
+            keys.insert("port");
+            if own.backend_tls_at(port) == BackendTls::None {
+                keys.retain(|it| !it.starts_with("tls_"));
+            }
+        } else if is_for_all || !keys.contains("tls") || tls == check.tls {
             match (check.tls, tls) {
                 (CheckTls::No, CheckTls::Yes) => {
-                    begin_with_tls(check, own, says_how(|it| keys.contains(it)))
+                    begin_with_tls(check, says_how(|it| keys.contains(it)))
                 }
                 (CheckTls::Yes | CheckTls::StartTls, CheckTls::No) => {
                     keys.retain(|it| !it.starts_with("tls_"))
@@ -325,7 +340,9 @@ fn follow_tag(
         }
     }
     let is_open = |name: &str, of: &str| tag.sets(of) && (is_for_all || !keys.contains(name));
-    if is_open("tls_ca", key::ssl_client_ca_file.name) && own.ssl_client_ca_file.is_some() {
+    // Without `tls_ca` the check has the tag's CAs anyway, and its pins too.
+    let has_cas = check.tls_ca.is_some() && own.ssl_client_ca_file.is_some();
+    if is_open("tls_ca", key::ssl_client_ca_file.name) && has_cas {
         check.tls_ca.clone_from(&own.ssl_client_ca_file);
     }
     if is_open("tls_name", key::mail_backend_tls_name.name) {
@@ -379,6 +396,12 @@ fn complete(
     }
     if !is_set("tls") && check.protocol != Protocol::Tcp {
         follow_port(check, config, says_how(&is_set));
+        if check.user.is_some() {
+            protect_password(check, config);
+        }
+    }
+    if check.verifies_as_logins() && check.tls_name.is_none() {
+        check.tls_name.clone_from(&config.mail_backend_tls_name);
     }
     if !is_set("name") {
         check.name = new(check.protocol, check.port).name;
@@ -398,10 +421,6 @@ fn complete(
     {
         let what = "It is no, and tls_verify, tls_ca or tls_name is set";
         Err(("tls", what, "yes or starttls"))
-    } else if has_tls && check.tls_verify && check.tls_ca.is_none() {
-        let what = "It is missing: certificates are verified";
-        let accepted = "a PEM file with CA certificates; or tls_verify = false";
-        Err(("tls_ca", what, accepted))
     } else if !check.tls_verify && is_set("tls_ca") {
         let what = "It has no effect: tls_verify is false";
         Err(("tls_ca", what, "either tls_ca or tls_verify = false"))
@@ -431,22 +450,23 @@ fn follow_port(check: &mut HealthCheck, config: &Config, says_how: bool) {
     let is_login = |it| config.backend_port(it) == check.port;
     let as_logins = config.backend_tls_at(check.port) == BackendTls::Implicit;
     if is_tls_port(check.port) || as_logins && MailProtocol::ALL.into_iter().any(is_login) {
-        begin_with_tls(check, config, says_how);
+        begin_with_tls(check, says_how);
     }
 }
 
-/// Unless the table says how, it verifies only to protect a password as logins do.
-fn begin_with_tls(check: &mut HealthCheck, config: &Config, says_how: bool) {
+/// Unless the table says how, it verifies only to protect a password.
+fn begin_with_tls(check: &mut HealthCheck, says_how: bool) {
     check.tls = CheckTls::Yes;
     if !says_how {
-        check.tls_verify = check.user.is_some() && config.verifies_backends();
+        check.tls_verify = check.user.is_some();
     }
-    if !says_how && check.tls_verify {
-        check.tls_ca.clone_from(&config.ssl_client_ca_file);
-        check.tls_name = check
-            .tls_name
-            .take()
-            .or(config.mail_backend_tls_name.clone());
+}
+
+/// Gives a check that logs in STARTTLS, unless its port has TLS already or logins never have any.
+fn protect_password(check: &mut HealthCheck, config: &Config) {
+    check.tls_follows_logins = true;
+    if check.tls == CheckTls::No && config.mail_backend_tls != BackendTls::None {
+        check.tls = CheckTls::StartTls;
     }
 }
 

@@ -126,6 +126,10 @@ impl Network for CachedNetwork<'_> {
         self.network.is_local(ip)
     }
 
+    fn own_networks(&self) -> Vec<ipnet::IpNet> {
+        self.network.own_networks()
+    }
+
     fn own_addresses_error(&self) -> Option<io::Error> {
         self.network.own_addresses_error()
     }

@@ -44,6 +44,11 @@ pub trait Network: Sync {
     /// True when packets to the address end on this machine.
     fn is_local(&self, ip: IpAddr) -> bool;
 
+    /// The addresses of this machine's interfaces. Empty if they cannot be listed.
+    fn own_networks(&self) -> Vec<IpNet> {
+        Vec::new()
+    }
+
     /// Why [`Network::is_local`] is false for all addresses of a family. `None`: it can tell.
     fn own_addresses_error(&self) -> Option<io::Error> {
         None
@@ -170,6 +175,13 @@ impl Network for SystemNetwork {
         is_own(ip) || !binds_anywhere(ip) && UdpSocket::bind((ip, 0)).is_ok()
     }
 
+    fn own_networks(&self) -> Vec<IpNet> {
+        let interfaces = getifaddrs().into_iter().flatten();
+        interfaces
+            .filter_map(|address| network_of(&address))
+            .collect()
+    }
+
     fn own_addresses_error(&self) -> Option<io::Error> {
         let families = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
         let error = getifaddrs().err()?;
@@ -210,8 +222,8 @@ impl Network for SystemNetwork {
 
 /// False if the addresses cannot be listed, which [`Network::own_addresses_error`] reports.
 fn is_own(ip: IpAddr) -> bool {
-    let mut own = getifaddrs().into_iter().flatten();
-    own.any(|address| network_of(&address).is_some_and(|own| own.contains(&ip)))
+    let own = SystemNetwork.own_networks();
+    own.iter().any(|network| network.contains(&ip))
 }
 
 /// The address of an interface. All of a loopback interface's networks are this machine.

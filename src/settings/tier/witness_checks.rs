@@ -59,6 +59,7 @@ impl Config {
             check.tls_verify = own.tls_verify;
             check.tls_ignores_dates = own.tls_ignores_dates;
             check.tls_ca.clone_from(&own.tls_ca);
+            check.tls_trust.clone_from(&own.tls_trust);
             check.tls_name.clone_from(&own.tls_name);
             check.tls_policy.clone_from(&own.tls_policy);
             check.tls_certificate.clone_from(&own.tls_certificate);

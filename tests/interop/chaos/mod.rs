@@ -7,7 +7,7 @@ mod backends;
 mod clients;
 mod faults;
 mod login;
-mod network;
+pub mod network;
 mod proxies;
 mod tier;
 mod vanished;

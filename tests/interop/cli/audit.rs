@@ -102,14 +102,11 @@ impl Hardened {
 fn the_hardened_example_passes_and_each_weak_setting_is_named_with_its_remedy() {
     let site = Hardened::run_by("dovecot");
     assert!(site.audit(&site.text).ok().contains("no security findings"));
-    for (key, what, fix) in [
-        ("ssl_client_ca", "are not verified", "ssl_client_ca_file = "),
-        ("ssl_server", "self-signed", "ssl_server_cert_file = "),
-    ] {
-        site.assert_finds(&site.without(key), what, fix);
-    }
+    let self_signed = site.without("ssl_server");
+    site.assert_finds(&self_signed, "self-signed", "ssl_server_cert_file = ");
     for (key, value, what) in [
         ("director_ring_tls_required", "false", "without TLS"),
+        ("ssl_client_require_valid_cert", "false", "are not verified"),
         ("sandbox", "false", "the sandbox is off"),
         ("mail_backend_tls", "\"none\"", "in clear text"),
         ("mail_backends_without_tls", "\"10.2.0.11\"", "clear text"),
@@ -133,11 +130,11 @@ fn the_hardened_example_passes_and_each_weak_setting_is_named_with_its_remedy() 
         "mail_auth = \"https://192.0.2.1/auth\"",
     );
     let tagged = site.text.replace("10.2.0.30", "10.2.0.30 10.2.0.31@old");
-    let tag = "[[tag]]\nname = \"old\"\nssl_client_ca_file = \"\"\n";
+    let tag = "[[tag]]\nname = \"old\"\nssl_client_require_valid_cert = false\n";
     site.assert_finds(
         &(tagged + tag),
         "of the tag old are not verified",
-        "ssl_client_ca_file = ",
+        "ssl_client_require_valid_cert = ",
     );
 }
 
@@ -230,7 +227,11 @@ fn open_listeners_and_files_are_named_and_closed_ones_are_not() {
     let check = format!(
         "[[health_check]]\nprotocol = \"imap\"\nuser = \"probe\"\npassword_file = {password:?}\n"
     );
-    site.assert_finds(&(site.text.clone() + &check), "health check", "tls = ");
+    site.audit(&(site.text.clone() + &check)).ok();
+    for exception in ["tls = \"no\"\n", "tls_verify = false\n"] {
+        let settings = site.text.clone() + &check + exception;
+        site.assert_finds(&settings, "health check", "remove tls and tls_verify");
+    }
 
     site.chmod("backend-ca.pem", 0o666);
     site.assert_finds(&site.text, "can change", "chmod o-w ");

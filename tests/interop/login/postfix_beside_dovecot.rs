@@ -82,7 +82,12 @@ fn log_in_by_submission(tier: &Tier<Dovecot>) -> String {
 fn starttls_of_postfix_is_required_of_postfix_alone() {
     let mut tier = dovecots(1);
     let postfix = start_postfix(&tier, 0, "may");
-    tier.proxies.push(tier.settings(0).start());
+    let of_dovecot = format!("'{}:{IMAP_BACKEND_PORT}'", tier.backend_ip(0));
+    let settings = tier
+        .settings(0)
+        .set("mail_backend_tls", "'starttls'")
+        .set("mail_backends_without_tls", &of_dovecot);
+    tier.proxies.push(settings.start());
     let response = log_in_by_submission(&tier);
     assert!(response.starts_with("235 "), "{response}");
     log_in_by_imap(&tier);
@@ -96,10 +101,6 @@ fn starttls_of_postfix_is_required_of_postfix_alone() {
     let response = log_in_by_submission(&tier);
     assert!(response.starts_with('4'), "{response}");
     tier.proxies[0].wait_said("it offers no TLS and gets no password");
-
-    // The settings no longer say whose port that was.
-    tier.proxies[0].site.remove("submission_backend_port");
-    tier.proxies[0].stop_and_start();
     log_in_by_imap(&tier);
 }
 

@@ -91,6 +91,7 @@ impl Cluster {
             .unset("user")
             .unset("group")
             .set("director_mail_servers", "\"10.2.0.1-10.2.0.4\"")
+            .set("mail_backends_without_tls", "\"10.88.0.0/24 fd88::/64\"")
             .set("director_servers", &servers(listed))
             .set("director_ring_secret_file", &format!("{secret:?}"))
             .set("log_level", "\"info\"")

@@ -20,7 +20,7 @@ mod delivery;
 mod doveadm;
 pub mod fence_script;
 mod load_balancers;
-mod machine;
+pub mod machine;
 mod monitoring;
 mod renewal;
 mod settings;

@@ -7,4 +7,5 @@ pub mod client_chains;
 pub mod dovecot_auth;
 pub mod policy;
 pub mod records;
+pub mod remote_backends;
 pub mod tickets;

@@ -94,7 +94,8 @@ class Site:
             proxy.write(f"/etc/homing/fence/10.2.0.{host}", f"ip=10.9.0.{host}\n", 0o644)
         proxy.edit(CONFIG, "[[", block("docs/guides/nfs.md", "toml", "health_fence_command") + "[[")
         proxy.edit(CONFIG, "failover = false\n", "")
-        proxy.edit(CONFIG, 'tls_ca = "/etc/homing/backend.pem"', f'tls_ca = "{CHECK_CA}"')
+        own_ca = f'tls_ca = "{CHECK_CA}"\ntls_name = "backend.example.org"\n'
+        proxy.edit(CONFIG, 'name = "storage"\n', f'name = "storage"\n{own_ca}')
         # As on the page for three proxies. At the default interval a restart fails the check only sometimes.
         proxy.edit(CONFIG, 'protocol = "imap"\n', 'protocol = "imap"\ninterval = "5 s"\n')
         proxy.run(f"{TRUST_AS_LOGINS_DO}; homing reload")

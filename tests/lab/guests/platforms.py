@@ -42,6 +42,7 @@ PROGRAMS = {
 }
 SETTINGS = f"""
 backends = "{' '.join(BACKENDS)}"
+ssl_client_require_valid_cert = false
 login_plain_networks = "{NETWORK}"
 doveadm_password_file = "/tmp/doveadm-password"
 distinct_domainless_names = true

@@ -118,7 +118,7 @@ def take_ports(tier: Tier, host: Proxy, protocol: str) -> None:
         if "allow" in listener:
             listener["allow"].append(MTA)
     write_settings(host, imported | settings | {"listener": settings["listener"] + listeners})
-    host.run("homing check")
+    host.run("homing check; homing backend trust --yes")
     change_dovecot(host, [change for change in changes if re.search(f"\nservice ({protocol}|auth)", change)])
     restart_both(tier, host)
     host.run("umask 77; echo secret > password; homing check --login user0@example.org --password-file password")

@@ -99,7 +99,10 @@ class Ring:
         password_file = secret_file(directory / "doveadm-password", manual.value(manual.DOVECOT, "doveadm_password"))
         ring_secret = secret_file(directory / "ring-secret", secrets.token_hex(32))
         published_path = manual.value(manual.HOMING, "doveadm_backend_password_file")
-        whole = f'director_ring_secret_file = "{ring_secret}"\n' + settings.replace(published_path, str(password_file))
+        # The guests have no certificates.
+        without_tls = f'mail_backends_without_tls = "{" ".join(manual.BACKENDS)}"\n'
+        secret = f'director_ring_secret_file = "{ring_secret}"\n'
+        whole = secret + without_tls + settings.replace(published_path, str(password_file))
         self.proxies = [Proxy(program, address, whole, directory) for address in manual.PROXIES]
 
     def _run(self, *words: str) -> subprocess.CompletedProcess[str]:

@@ -169,6 +169,28 @@ take_at_terminal() {
     must grep -q 'login tests passed' "$work/said"
 }
 
+# The next block, at the first proxy. It asks whether to pin the keys of both backends.
+trust_backends() {
+    for backend in 10.2.0.11 10.2.0.12; do wait_for "backend $backend" connects "$proxy1" "$backend:143"; done
+    next_block "backend trust"
+    : > "$work/said"
+    # shellcheck disable=SC2094 # The keyboard waits for what the screen shows.
+    {
+        wait_for "question" grep -q 'Pin 2 keys' "$work/said"
+        echo y
+    } | run_at_terminal >> "$work/said" 2>&1 ||
+        on "$proxy1" fail "block $blocks of $page: $(cat "$work/said")"
+    must grep -q '2 keys pinned' "$work/said"
+}
+
+# The page has the pins of the first proxy copied to the others.
+copy_pins() {
+    must grep -qF 'Copy `/etc/homing/homing.pins`' "$here/../../../$page"
+    for machine in $proxy2 $proxy3; do
+        must cp -p "/proc/$proxy1/root/etc/homing/homing.pins" "/proc/$machine/root/etc/homing/"
+    done
+}
+
 # shows PATTERN: the last block succeeds, and prints that.
 shows() {
     apply_block && grep -q -- "$1" "$work/said"
@@ -231,7 +253,9 @@ shipped_file_starts() {
 
 one_proxy_page() {
     open_page one-proxy.md
-    take backends login_trusted_networks service_count restart_request_count "restart dovecot" "homing check" curl
+    take backends login_trusted_networks service_count restart_request_count "restart dovecot"
+    trust_backends
+    take "homing check" curl
     must grep -q INBOX "$work/said"
     wait_for "login at one backend" has_one_backend
     home=$(backends_with_logins)
@@ -257,6 +281,7 @@ three_proxies_page() {
     open_page three-proxies.md
     take proxies
     add_checks 2 "$proxy1" "$proxy2" "$proxy3"
+    copy_pins
     take "service lmtp" "restart dovecot" ring-secret
     for machine in $proxy2 $proxy3; do
         on "$machine" must in_it install -m 640 -g homing /dev/null /etc/homing/ring-secret
@@ -292,6 +317,7 @@ three_proxies_page() {
 forget_three_proxies() {
     stops=
     for machine in $proxy1 $proxy2 $proxy3; do
+        must rm "/proc/$machine/root/etc/homing/homing.pins"
         on "$machine" in_it sh -c 'systemctl disable --now homing 2> /dev/null; rm /var/lib/homing/*' &
         stops="$stops $!"
     done
@@ -333,7 +359,7 @@ build_production() {
     take "ssl = required" ssl_cert ssl_server_cert_file "restart dovecot"
     take proxies
     add_checks 2 "$proxy1" "$proxy2" "$proxy3"
-    take tls_name "table inet" "check --security" "listen imap" "restart haproxy"
+    take "table inet" "check --security" "listen imap" "restart haproxy"
     cp "/proc/$proxy1/root/usr/share/homing/homing-alerts.yml" "/proc/$monitor/root/etc/prometheus/"
     wait_for "three proxies that serve" all_serve
     add_delivery_settings

@@ -208,7 +208,6 @@ fn ranges_where_there_are_none() {
     for (before, key) in [
         ("", "director_servers"),
         ("", "login_source_ips"),
-        ("", "mail_backends_without_tls"),
         ("", "login_trusted_networks"),
         (submission, "backends"),
         (CHECK, "backends"),

@@ -225,10 +225,13 @@ fn the_password_of_a_check_is_protected_as_those_of_logins() {
         "ssl_client_ca_file = '/ca'",
     );
     let verified = of(&format!("{ca}\nmail_backend_tls_name = 'a.example'"), login).unwrap();
-    assert!(verified.tls_verify && verified.tls_ca == Some("/ca".into()));
+    let trust = verified.tls_trust.as_ref().unwrap();
+    assert!(verified.verifies_as_logins() && trust.ca_file == Some("/ca".into()));
     assert_eq!(verified.tls_name.as_deref(), Some("a.example"));
-    assert!(of("ssl_client_ca_dir = '/ca'", login).is_err());
-    assert!(!of("", login).unwrap().tls_verify && !of(ca, "").unwrap().tls_verify);
+    assert!(of("", login).unwrap().verifies_as_logins() && !of(ca, "").unwrap().tls_verify);
+    let at_143 = |keys: &str| check(&format!("protocol = 'imap'\n{login}\n{keys}"));
+    assert!(at_143("").tls == CheckTls::StartTls && at_143("").verifies_as_logins());
+    assert!(at_143("tls = 'no'").tls == CheckTls::No && !at_143("tls_verify = false").tls_verify);
     assert!(of("", "tls_ca = '/other'").unwrap().tls_verify);
     assert_eq!(of(ca, "tls = 'no'").unwrap().tls, CheckTls::No);
 }
@@ -279,10 +282,6 @@ fn errors_say_what_is_wrong() {
         (
             "protocol = 'imap'\ntls_ca = '/ca'",
             "2: health_check.tls: It is no, and tls_verify, tls_ca or tls_name is set",
-        ),
-        (
-            "protocol = 'imap'\ntls = 'yes'",
-            "2: health_check.tls_ca: It is missing: certificates are verified",
         ),
         (
             "protocol = 'imap'\nuser = 'x'",
@@ -361,9 +360,6 @@ fn what_is_probably_not_meant_is_told() {
     assert!(said.iter().any(|it| it.contains("type health")), "{said:?}");
     let votes = "[[listener]]\ntype = 'health'\naddress = '10.1.0.2:9092'\n";
     assert!(warnings(&format!("{servers}{listener}{votes}{check}")).is_empty());
-    let login = "user = 'x'\npassword_file = '/x'\n";
-    let said = warnings(&format!("{listener}{check}{login}"));
-    assert!(said[0].contains("in clear text: set tls"), "{said:?}");
 }
 
 #[test]

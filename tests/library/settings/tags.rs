@@ -199,9 +199,14 @@ fn checks(config: &Config) -> Vec<String> {
     let shown = |it: &HealthCheck| {
         let except = String::from_iter(it.except_tags.iter().map(|it| format!("-{it}")));
         let (name, tag) = (&it.name, it.tag.as_ref().unwrap_or(&except));
+        let of_logins = it
+            .tls_trust
+            .as_ref()
+            .and_then(|trust| trust.ca_file.clone());
         let ca = it
             .tls_ca
             .clone()
+            .or(of_logins)
             .filter(|_| it.tls != CheckTls::No && it.tls_verify)
             .unwrap_or_default();
         let header = if it.haproxy == Some(true) { "+" } else { "" };

@@ -3,21 +3,17 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
 
 use homing::os::threads::allowed;
 use nix::sched::{CpuSet, sched_getaffinity};
-use nix::sys::stat::Mode;
-use nix::unistd::{Pid, mkfifo};
+use nix::unistd::Pid;
 
 use crate::process::rig::io_uring::proxies_get_io_uring;
-use crate::process::rig::stage::{Ground, Stage, lone, lone_site, open_to_all};
-use crate::process::tls::backend_verification::Authority;
-use homing_kit::imap_backend::Backend;
+use crate::process::rig::stage::{Stage, lone, lone_site, open_to_all};
 use homing_kit::networks::Network;
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::line::Line;
-use homing_kit::standalone::{Site, wait_until};
+use homing_kit::standalone::wait_until;
 
 /// The CPUs of each thread, by its name.
 fn threads(pid: u32) -> BTreeMap<String, Vec<Vec<usize>>> {
@@ -119,28 +115,4 @@ fn sessions_are_spread_over_the_cores() {
         let count = |it: &String| it.rsplit_once(' ').unwrap().1.parse::<f64>().unwrap();
         counts.len() == 2 && counts.iter().all(|it| (8.0..=12.0).contains(&count(it)))
     });
-}
-
-/// A FIFO without a reader blocks `open`, as a disk that hangs would.
-#[test]
-fn a_disk_that_hangs_holds_up_no_login() {
-    let authority = Authority::new();
-    let mut ground = Ground::new(1, |_, address| {
-        Backend::with_tls(address, authority.server("mail.example"))
-    });
-    let site = lone(std::mem::replace(&mut ground.site, Site::new()));
-    open_to_all(&site);
-    let (state, list) = (site.path("state"), site.path("state.tls.new"));
-    mkfifo(Path::new(&list), Mode::empty()).unwrap();
-    fs::set_permissions(&list, std::os::unix::fs::PermissionsExt::from_mode(0o666)).unwrap();
-    let homing = site.set("state_path", &format!("{state:?}")).start();
-    for name in ["ann", "ben"] {
-        assert_eq!(
-            Client::log_in(ground.imap, name).ask("b NOOP"),
-            "b OK done NOOP"
-        );
-    }
-    assert!(ground.backends[0].has_read("STARTTLS"));
-    assert!(!homing.site.path("state.tls").exists());
-    homing.stop();
 }

@@ -116,7 +116,7 @@ fn with_authorities_no_password_goes_without_tls() {
         answer,
         "a NO [SERVERBUG] Account is temporarily unavailable."
     );
-    stage.homing.wait_said(
-        "ssl_client_ca_file is set. If that is meant, add it to mail_backends_without_tls",
-    );
+    stage
+        .homing
+        .wait_said("give it a certificate. If that is meant, add it to mail_backends_without_tls");
 }

@@ -1,16 +1,13 @@
 //! What clients see in TLS, from files that only root may read.
 
 use std::fs::{self, Permissions};
-use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
 use homing_kit::authority::Pem;
 
-use crate::process::rig::stage::{Stage, lone, lone_site, open_to_all, without_root};
-use crate::process::tls::backend_verification::Authority;
-use homing_kit::imap_backend::Backend;
+use crate::process::rig::stage::{Stage, lone, lone_site};
 use homing_kit::networks::Network;
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::homing::{PROGRAM, run};
@@ -127,27 +124,6 @@ fn a_reader_that_is_too_old_is_named_with_its_version() {
     reader.send_raw(&hello);
     let line = "the client offers TLS 1.0 (tls_handshake_not_finished): user=<>";
     stage.homing.wait_said(line);
-    let forgets = "a restart forgets which backends have had TLS";
-    assert!(stage.homing.log().contains(forgets), "it has no directory");
-}
-
-/// The thread that learns of it is in the sandbox.
-#[test]
-fn a_backend_that_starts_later_is_added_to_the_list_of_those_with_tls() {
-    let network = Network::claim();
-    let site = lone_site(&network).set("imap_backend_port", "10143");
-    open_to_all(&site);
-    let state = format!("{:?}", site.path("state"));
-    let homing = without_root(site).set("state_path", &state).start();
-    // The first client is greeted when the first probes have failed.
-    Client::connect((network.address(1), 1143).into());
-    let backend = SocketAddr::from((network.address(11), 10_143));
-    let _backend = Backend::with_tls(backend, Authority::new().server("backend"));
-    wait_until("the list is saved", || {
-        let list = fs::read_to_string(homing.site.path("state.tls"));
-        list.is_ok_and(|text| text == format!("{backend}\n"))
-    });
-    assert!(!homing.log().contains("may do without TLS"));
 }
 
 #[cfg(feature = "interop")]
@@ -155,8 +131,8 @@ mod interop {
     use std::net::TcpStream;
 
     use super::*;
-    use crate::process::rig::stage::Ground;
-    use homing_kit::imap_backend::OFFER;
+    use crate::process::rig::stage::{Ground, open_to_all};
+    use homing_kit::imap_backend::{Backend, OFFER};
 
     #[test]
     fn a_listener_says_how_tls_begins_if_its_port_does_not() {
@@ -182,9 +158,7 @@ mod interop {
     fn root_serves_no_mail_reader() {
         assert!(nix::unistd::geteuid().is_root(), "run this test as root");
         let network = Network::claim();
-        let backend = SocketAddr::from((network.address(11), 10_143));
-        let _backend = Backend::with_tls(backend, Authority::new().server("backend"));
-        let site = lone_site(&network).set("imap_backend_port", "10143");
+        let site = lone_site(&network);
         open_to_all(&site);
         site.write();
         let mut command = site.command();
@@ -197,11 +171,5 @@ mod interop {
             .unwrap();
         assert!(!uids.contains("\t0"), "{uids}");
         assert!(homing.log().contains("user is not set: running as "));
-        // For the next start, though the settings have no state_path.
-        let list = homing.site.path("kept/state.tls");
-        wait_until("the backend that has TLS", || {
-            fs::read_to_string(&list).is_ok_and(|text| text == format!("{backend}\n"))
-        });
-        assert!(!homing.log().contains("a restart forgets"));
     }
 }

@@ -162,20 +162,15 @@ fn a_doveadm_backend_gets_homings_certificate() {
 }
 
 #[test]
-fn an_lmtp_backend_that_rejects_starttls_gets_mail_and_stays_on_the_list_of_those_with_tls() {
+fn an_lmtp_backend_that_rejects_starttls_gets_mail_at_this_machine() {
     let tier = lmtp_tier(1).without_proxies();
     let site = tier.settings(0);
     let backend = &tier.backends[0];
     backend.set(Fault::RejectsTls);
-    let list = site.path("state.tls");
-    let had_tls = format!("{}:143\n", backend.address.ip());
-    fs::write(&list, &had_tls).unwrap();
-    let state = format!("{:?}", site.path("state"));
-    let proxy = site.set("state_path", &state).start();
+    let proxy = site.start();
     assert!(deliver(&mut connect(&tier), "ann", b"hello\r\n").starts_with("250 "));
     assert_eq!(backend.saved("ann").len(), 1);
     proxy.wait_said("rejects STARTTLS, using no TLS: 454 4.7.0 TLS not available");
-    assert_eq!(fs::read_to_string(list).unwrap(), had_tls);
 }
 
 #[test]

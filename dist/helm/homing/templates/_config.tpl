@@ -82,14 +82,6 @@ port = {{ . }}
 {{- if and (ne $mode "none") (or .needsTls (and $ca (not .settings.mail_backends_without_tls))) }}
 {{- $isImplicit := or (eq $mode "implicit") (and (eq $mode "auto") (has $port (list 465 993 995))) }}
 tls = {{ ternary "yes" "starttls" $isImplicit | quote }}
-{{- if $ca }}
-tls_ca = {{ quote $ca }}
-{{- with .settings.mail_backend_tls_name }}
-tls_name = {{ quote . }}
-{{- end }}
-{{- else }}
-tls_verify = false
-{{- end }}
 {{- end }}
 {{- end -}}
 
@@ -140,6 +132,14 @@ tls_verify = false
 {{- end -}}
 {{- range $name, $value := .Values.settings -}}
 {{- $_ := set $settings $name $value -}}
+{{- end -}}
+{{- /* A CA among the settings is meant, whatever verify says. */ -}}
+{{- if not (or $backends.tls.verify $settings.ssl_client_ca_file $settings.ssl_client_ca_dir) -}}
+{{- if eq ($settings.mail_backend_tls | default "auto") "auto" -}}
+{{- $_ := set $settings "mail_backends_without_tls" (list "0.0.0.0/0" "::/0") -}}
+{{- else -}}
+{{- $_ := set $settings "ssl_client_require_valid_cert" false -}}
+{{- end -}}
 {{- end -}}
 {{- toJson $settings -}}
 {{- end -}}

@@ -85,7 +85,7 @@ true
 {{ .Values.http.existingSecret | default (printf "%s-http" (include "homing.fullname" .)) }}
 {{- end -}}
 
-{{/* The Secret with the CA of the backends. Empty: they are not verified. */}}
+{{/* The Secret with the CA of the backends. Empty: the image's CAs apply, or nothing is verified. */}}
 {{- define "homing.backendCaSecret" -}}
 {{- if .Values.backends.tls.verify -}}
 {{ .Values.backends.tls.caSecret | default .Values.tls.secretName }}

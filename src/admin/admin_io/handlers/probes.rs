@@ -9,7 +9,7 @@ use homing_api::outcome::Outcome;
 use homing_api::probe::{Probe, ProbeBackend, ProbeDoveadm, ProbedPort, ProbedPorts};
 use homing_api::requests::{ApiError, Handle, Handled};
 use homing_os::{known_names, resolver, sandbox};
-use homing_proxy::NewBackend;
+use homing_proxy::{ProbeFailure, Server};
 use homing_wire::dns_name::DnsName;
 use homing_wire::identity::BackendId;
 
@@ -49,6 +49,7 @@ pub(in crate::admin_io) fn run(
             address: probed.address.id(),
             port: probed.address.port(),
             protocol: probed.protocol.to_owned(),
+            is_untrusted: matches!(probed.failure, Some(ProbeFailure::Untrusted(_))),
             error: probed.failure.map(|failure| failure.to_string()),
         });
     Ok(ProbedPorts {
@@ -56,16 +57,16 @@ pub(in crate::admin_io) fn run(
     })
 }
 
-fn locate(request: &ProbeBackend) -> Result<NewBackend<'_>, ApiError> {
+fn locate(request: &ProbeBackend) -> Result<Server, ApiError> {
     let name = request.name.as_ref().filter(|_| request.address.is_named());
-    Ok(NewBackend {
+    Ok(Server {
         id: request.address,
         address: match name {
             Some(name) => look_up(&name.0)?,
             None => request.address.wire_form(),
         },
         host_name: name.map(|name| name.0.to_string().into()),
-        tag: request.tag.as_deref(),
+        tag: request.tag.clone(),
     })
 }
 

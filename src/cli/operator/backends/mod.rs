@@ -6,6 +6,7 @@
 //! | `changes` | a backend is added, changed or removed |
 //! | `flush` | users move to where they belong |
 //! | `up` | a backend comes back |
+//! | `trust` | the keys of backends are pinned |
 //! | `drain` | a backend is emptied gradually |
 //! | `pace` | the warning for a time that cannot be kept |
 //! | `range` | the backends of a rack |
@@ -24,4 +25,5 @@ pub(super) mod plan_command;
 pub(super) mod range;
 pub(super) mod restore;
 pub(super) mod status;
+pub(super) mod trust;
 pub(super) mod up;

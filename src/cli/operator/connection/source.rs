@@ -323,7 +323,7 @@ fn unusable(problems: &[Problem], remedy: &str) -> Failure {
 }
 
 /// Commands need no list of hosts, so they also work while DNS is down.
-fn load(file: &Path) -> Result<Config, Vec<Problem>> {
+pub(crate) fn load(file: &Path) -> Result<Config, Vec<Problem>> {
     let problems = match settings::attempt(file, &SystemNetwork, &Sockets::FromSettings) {
         Ok(attempt) => return Ok(attempt.loaded.settings),
         Err(problems) => problems,

@@ -8,6 +8,7 @@ use super::pace::PaceArgs;
 use crate::operator::Done;
 use crate::operator::backends::drain::DrainOrder;
 use crate::operator::backends::range::{self, Reserve};
+use crate::operator::backends::trust::{self, TrustArgs};
 use crate::operator::backends::up::{self, Afterwards};
 use crate::operator::backends::{changes, drain, flush, health, plan_command};
 use crate::operator::connection::backends::Target;
@@ -28,6 +29,8 @@ pub(crate) enum BackendCommand {
     List(BackendListArgs),
     /// Show one backend: its condition, users, traffic and health checks.
     Show(BackendArgs),
+    /// Show the fingerprints of backends, and pin self-signed keys. No proxy needs to run.
+    Trust(TrustArgs),
     /// Add a backend that responds. It gets new users; `backend rebalance` also moves active ones to it.
     Add(BackendAddArgs),
     /// Move a backend's users at once, and remove it. A drain before that is more graceful.
@@ -166,6 +169,7 @@ impl BackendCommand {
         match self {
             BackendCommand::List(args) => backends::list(&args),
             BackendCommand::Show(args) => backend_details::show(&args),
+            BackendCommand::Trust(args) => trust::run(&args),
             BackendCommand::Add(BackendAddArgs { planned, force }) => match planned.dry_run {
                 true => plan_command::show_add(&planned.args),
                 false => changes::add(&planned.args, !force),

@@ -57,7 +57,7 @@ impl TierCommand {
 /// The commands that are grouped by their object.
 #[derive(Subcommand, Debug)]
 pub(crate) enum GroupedCommand {
-    /// Backends: list, show, add, remove, weight, drain, disable, enable, rebalance, health.
+    /// Backends: list, show, trust, add, remove, weight, drain, disable, enable, rebalance, health.
     #[command(subcommand)]
     Backend(backend::BackendCommand),
     /// Users: show, sessions, failures, trace, kick, move, suspend, resume, migrate.

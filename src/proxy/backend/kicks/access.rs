@@ -8,23 +8,21 @@ use homing_mail::check::Route;
 use homing_mail::dialogue::backend::StartTls;
 use homing_mail::doveadm::{DoveadmClient, DoveadmPasswords};
 use homing_mail::routed::RoutedProtocol;
-use homing_mail::session::Destination;
 use homing_settings::Config;
+use homing_settings::backend_tls::Endpoint;
 use homing_settings::mail::administers_backends;
 
 use crate::backend::doveadm_passwords::doveadm_passwords;
 use crate::backend::link::{BackendLink, Caller};
-use crate::backend::secured::{Secured, ServerRole};
 use crate::backend::tls_choice::{logins_need_tls, with_starttls};
 use homing_core::snapshot::Snapshot;
-use homing_dial::backend::{DialPlan, Dialer, TlsPlan, UpstreamTls};
+use homing_dial::backend::{DialPlan, Dialer, TlsPlan, UpstreamTls, Verification};
 use homing_wire::identity::{BackendId, BackendService};
 
 /// The ports, passwords and TLS of all backends, in one version of the configuration.
 pub struct DoveadmAccess {
     link: Arc<BackendLink>,
     passwords: Arc<DoveadmPasswords>,
-    secured: Arc<Secured>,
 }
 
 /// All that a connection to one backend needs.
@@ -44,12 +42,10 @@ impl DoveadmAccess {
     pub(crate) fn new(
         link: &Arc<BackendLink>,
         passwords: &Arc<DoveadmPasswords>,
-        secured: &Arc<Secured>,
     ) -> Option<DoveadmAccess> {
         administers_backends(link.config()).then(|| DoveadmAccess {
             link: Arc::clone(link),
             passwords: Arc::clone(passwords),
-            secured: Arc::clone(secured),
         })
     }
 
@@ -62,7 +58,7 @@ impl DoveadmAccess {
             .inspect_err(|error| tracing::warn!("{error}; users are not kicked at backends"))
             .ok()?;
         let passwords = doveadm_passwords(config).ok()?;
-        DoveadmAccess::new(&Arc::new(link), &Arc::new(passwords), &Arc::default())
+        DoveadmAccess::new(&Arc::new(link), &Arc::new(passwords))
     }
 
     /// Whether the backends of a tag have a port and a password.
@@ -92,14 +88,12 @@ impl DoveadmAccess {
     ) -> io::Result<DoveadmDial<'a>> {
         let (link, port) = self.link_and_port(tag).ok_or_else(unconfigured)?;
         let address = BackendService::new(backend, port);
-        let starttls = self
-            .secured
-            .starttls_by(link.config(), address, ServerRole::Mailbox);
-        Ok(self.dial_usual_port(link, Destination { address, starttls }, snapshot))
+        let (plan, starttls) = plan(link, address, false, snapshot);
+        Ok(self.dial_by(link, plan, starttls, snapshot))
     }
 
     /// Prepares a connection for a migration: to `doveadm_backend_tls_port` if the tag has one. Otherwise STARTTLS is
-    /// required wherever the settings require TLS for logins.
+    /// required wherever the settings require TLS for logins, unless they list this port.
     ///
     /// # Errors
     /// The tag has no port or no password.
@@ -112,22 +106,21 @@ impl DoveadmAccess {
         let (link, port) = self.link_and_port(tag).ok_or_else(unconfigured)?;
         let tls_port = link.config().doveadm_backend_tls_port;
         if tls_port == 0 {
-            let place = Destination {
-                address: BackendService::new(backend, port),
-                starttls: match self.logins_need_tls(backend, tag, None) {
-                    true => StartTls::Required,
-                    false => StartTls::IfOffered,
-                },
-            };
-            return Ok(self.dial_usual_port(link, place, snapshot));
+            let address = BackendService::new(backend, port);
+            let endpoint = Endpoint::of(address, &snapshot.locators);
+            let needs_tls = self.logins_need_tls(backend, tag, None, snapshot)
+                && !link.config().tls_exceptions().is_listed(endpoint);
+            let (plan, starttls) = plan(link, address, needs_tls, snapshot);
+            return Ok(self.dial_by(link, plan, starttls, snapshot));
         }
+        let address = BackendService::new(backend, tls_port);
         // Without a PROXY header, since dsync sends none to the same listener.
         let plan = DialPlan {
             tls: TlsPlan::Implicit(UpstreamTls {
-                config: link.client(),
+                verification: Verification::of(link.trust(), address),
                 name: link.name(snapshot.host_name(backend)),
             }),
-            ..DialPlan::plain(BackendService::new(backend, tls_port))
+            ..DialPlan::plain(address)
         };
         Ok(self.dial_by(link, plan, StartTls::Never, snapshot))
     }
@@ -163,35 +156,19 @@ impl DoveadmAccess {
         snapshot: &Snapshot,
     ) -> (DialPlan, StartTls) {
         let link = self.link.to(backend, snapshot);
-        let place = Destination {
-            address: BackendService::new(backend, link.config().backend_port(protocol)),
-            starttls: if needs_tls {
-                StartTls::Required
-            } else {
-                StartTls::IfOffered
-            },
-        };
-        plan(link, place, snapshot)
+        let address = BackendService::new(backend, link.config().backend_port(protocol));
+        plan(link, address, needs_tls, snapshot)
     }
 
     /// Whether a login fails at this backend without TLS. `route`: what the auth service says of the user.
-    pub fn logins_need_tls(&self, backend: BackendId, tag: &[u8], route: Option<&Route>) -> bool {
-        let config = self.config(tag);
-        // TLS at one port of the mailbox server counts for all, so the port does not matter.
-        let usual =
-            self.secured
-                .starttls_by(config, BackendService::new(backend, 0), ServerRole::Mailbox);
-        logins_need_tls(route, config, backend, usual)
-    }
-
-    fn dial_usual_port<'a>(
-        &'a self,
-        link: &BackendLink,
-        place: Destination,
-        snapshot: &'a Snapshot,
-    ) -> DoveadmDial<'a> {
-        let (plan, starttls) = plan(link, place, snapshot);
-        self.dial_by(link, plan, starttls, snapshot)
+    pub fn logins_need_tls(
+        &self,
+        backend: BackendId,
+        tag: &[u8],
+        route: Option<&Route>,
+        snapshot: &Snapshot,
+    ) -> bool {
+        logins_need_tls(route, self.config(tag), backend, &snapshot.locators)
     }
 
     fn dial_by<'a>(
@@ -220,8 +197,18 @@ impl DoveadmAccess {
     }
 }
 
-fn plan(link: &BackendLink, place: Destination, snapshot: &Snapshot) -> (DialPlan, StartTls) {
-    let Destination { address, starttls } = with_starttls(None, link.config(), place);
+/// `needs_tls`: STARTTLS is required also where the settings make an exception.
+fn plan(
+    link: &BackendLink,
+    address: BackendService,
+    needs_tls: bool,
+    snapshot: &Snapshot,
+) -> (DialPlan, StartTls) {
+    let endpoint = Endpoint::of(address, &snapshot.locators);
+    let starttls = match with_starttls(None, link.config(), endpoint).starttls {
+        StartTls::IfOffered if needs_tls => StartTls::Required,
+        usual => usual,
+    };
     let name = || link.name(snapshot.host_name(address.id()));
     (link.plan(address, Caller::Homing, name), starttls)
 }

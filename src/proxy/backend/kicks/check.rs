@@ -132,7 +132,7 @@ impl LastCheck {
         let interval = match self.probed.failure {
             None => INTERVAL,
             Some(ProbeFailure::Connect(_)) => CLOSED_INTERVAL,
-            Some(ProbeFailure::Response(_)) => LASTING,
+            Some(ProbeFailure::Response(_) | ProbeFailure::Untrusted(_)) => LASTING,
         };
         now.since(self.at) >= nanos(interval)
     }

@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use homing_core::snapshot::Snapshot;
-use homing_dial::backend::{DialPlan, TlsPlan, UpstreamError, UpstreamTls};
+use homing_dial::backend::{DialPlan, TlsPlan, UpstreamError, UpstreamTls, Verification};
 use homing_mail::backend_dialogue::{Awaited, DialogueError};
 use homing_mail::dialogue::backend::StartTls;
-use homing_mail::session::Destination;
 use homing_mail::tls_check::TlsDialogue;
 use homing_settings::BackendTls;
+use homing_settings::backend_tls::Endpoint;
 use homing_settings::mail_auth::AuthServerAddress;
 use homing_tls::TlsPeer;
 use homing_tls::inspection::{Dates, Inspection, Inspector};
@@ -21,8 +21,7 @@ use super::record::Outcome;
 use crate::auth::password_check::PasswordCheck;
 use crate::backend::kicks::DoveadmAccess;
 use crate::backend::link::{BackendLink, Caller};
-use crate::backend::secured::{Secured, ServerRole};
-use crate::backend::tls_choice::{starttls_without_password, with_starttls};
+use crate::backend::tls_choice::with_starttls;
 use crate::listen::listeners::Listeners;
 use crate::probes::targets::Targets;
 use homing_certificates::status::CheckedService;
@@ -47,7 +46,7 @@ impl TlsCheck {
     ) -> TlsCheck {
         let inspection = inspector.begin(Dates::Enforced);
         if let TlsPlan::OnRequest(tls) | TlsPlan::Implicit(tls) = &mut plan.tls {
-            tls.config = inspection.config();
+            tls.verification = Verification::By(inspection.config());
         }
         let config = link.config();
         TlsCheck {
@@ -122,20 +121,24 @@ pub(super) struct Planner<'a> {
     listeners: &'a Listeners,
     snapshot: Arc<Snapshot>,
     link: Arc<BackendLink>,
-    secured: Arc<Secured>,
+    tls_offers: Arc<BTreeSet<BackendService>>,
     doveadm: Option<DoveadmAccess>,
 }
 
 impl<'a> Planner<'a> {
-    pub fn new(targets: &'a mut Targets, listeners: &'a Listeners) -> Planner<'a> {
+    pub fn new(
+        targets: &'a mut Targets,
+        listeners: &'a Listeners,
+        tls_offers: Arc<BTreeSet<BackendService>>,
+    ) -> Planner<'a> {
         let snapshot = Arc::clone(targets.snapshot());
         listeners.with_services(|services| Planner {
             targets,
             listeners,
             snapshot,
             link: Arc::clone(&services.link),
-            secured: Arc::clone(&services.secured),
-            doveadm: DoveadmAccess::new(&services.link, &services.doveadm, &services.secured),
+            tls_offers,
+            doveadm: DoveadmAccess::new(&services.link, &services.doveadm),
         })
     }
 
@@ -189,15 +192,10 @@ impl<'a> Planner<'a> {
     pub fn check(&mut self, service: Service) -> Option<TlsCheck> {
         let (kind, address) = service;
         let link = self.targets.link_to(address);
+        let endpoint = Endpoint::of(address, &self.snapshot.locators);
         let (dialogue, plan) = match kind {
             CheckedService::Logins(protocol) | CheckedService::Relay(protocol) => {
-                let role = ServerRole::of(protocol);
-                let starttls = self.starttls(
-                    &link,
-                    address,
-                    role,
-                    self.secured.starttls_by(link.config(), address, role),
-                );
+                let starttls = starttls(&link, endpoint, self.tls_offers.contains(&address));
                 let starttls = starttls.or((!kind.is_of_backend()).then_some(StartTls::Never))?;
                 (
                     TlsDialogue::of_login(protocol, starttls),
@@ -205,12 +203,11 @@ impl<'a> Planner<'a> {
                 )
             }
             CheckedService::Deliveries => {
-                let starttls = self.starttls(
-                    &link,
-                    address,
-                    ServerRole::Mailbox,
-                    starttls_without_password(link.config(), address.id()),
-                )?;
+                // No probe asks LMTP for its offer. The server that has TLS for logins usually has it there too.
+                let [first, last] =
+                    [0, u16::MAX].map(|port| BackendService::new(address.id(), port));
+                let is_offered = self.tls_offers.range(first..=last).next().is_some();
+                let starttls = starttls(&link, endpoint, is_offered)?;
                 let name = || link.name(self.snapshot.host_name(address.id()));
                 (
                     TlsDialogue::of_delivery(starttls),
@@ -229,7 +226,7 @@ impl<'a> Planner<'a> {
             service,
             dialogue,
             plan,
-            link.inspector(),
+            &link.trust().client(endpoint).inspector,
             &link,
         ))
     }
@@ -238,18 +235,19 @@ impl<'a> Planner<'a> {
         let PasswordCheck::Server(server) = self.listeners.password_check() else {
             return None;
         };
+        let client = self.link.trust().by_authorities();
         let mut plan = DialPlan::plain(address);
         if matches!(
             server.address.place,
             AuthServerAddress::Tcp { tls: true, .. }
         ) {
             plan.tls = TlsPlan::Implicit(UpstreamTls {
-                config: self.link.client(),
+                verification: Verification::By(Arc::clone(&client.config)),
                 name: Some(server.address.host.as_str().into()),
             });
         }
         let service = (CheckedService::AuthServer, address);
-        let inspector = server.inspector(&self.link);
+        let inspector = &client.inspector;
         Some(TlsCheck::new(
             service,
             TlsDialogue::of_handshake(),
@@ -259,31 +257,22 @@ impl<'a> Planner<'a> {
         ))
     }
 
-    /// The demand for STARTTLS that the settings make of the `usual` one. `None`: the service has no TLS of any kind.
-    fn starttls(
-        &self,
-        link: &BackendLink,
-        address: BackendService,
-        role: ServerRole,
-        usual: StartTls,
-    ) -> Option<StartTls> {
-        let place = Destination {
-            address,
-            starttls: usual,
-        };
-        let starttls = with_starttls(None, link.config(), place).starttls;
-        let has_tls = match starttls {
-            StartTls::Required => true,
-            StartTls::IfOffered => self.secured.has_had_tls(link.config(), address, role),
-            StartTls::Never => link.config().backend_tls_at(address.port()) == BackendTls::Implicit,
-        };
-        has_tls.then_some(starttls)
-    }
-
     fn doveadm_plans(&self, backend: BackendId) -> Vec<DialPlan> {
         let access = self.doveadm.iter();
         access
             .flat_map(|access| access.plans_with_tls(backend, &self.snapshot))
             .collect()
     }
+}
+
+/// The demand for STARTTLS at a service. `None`: the service has no TLS of any kind.
+fn starttls(link: &BackendLink, endpoint: Endpoint, is_offered: bool) -> Option<StartTls> {
+    let config = link.config();
+    let starttls = with_starttls(None, config, endpoint).starttls;
+    let has_tls = match starttls {
+        StartTls::Required => true,
+        StartTls::IfOffered => is_offered,
+        StartTls::Never => config.backend_tls_at(endpoint.service.port()) == BackendTls::Implicit,
+    };
+    has_tls.then_some(starttls)
 }

@@ -31,6 +31,7 @@ use homing_os::sandbox::{self, Files};
 use homing_user_table::UserTable;
 use homing_wire::identity::BackendService;
 
+use super::TlsOffers;
 use super::targets::Targets;
 use crate::listen::listeners::Listeners;
 use crate::mail_proxy::MailProxy;
@@ -54,6 +55,7 @@ type Service = (CheckedService, BackendService);
 pub(super) struct TlsChecks {
     targets: Targets,
     listeners: Arc<Listeners>,
+    tls_offers: TlsOffers,
     proxy: Arc<MailProxy>,
     records: BTreeMap<Service, Record>,
     schedule: Schedule,
@@ -67,11 +69,13 @@ impl TlsChecks {
     pub fn new(
         user_table: &Arc<UserTable>,
         listeners: Arc<Listeners>,
+        tls_offers: TlsOffers,
         proxy: Arc<MailProxy>,
     ) -> TlsChecks {
         TlsChecks {
             targets: Targets::new(user_table, &listeners),
             listeners,
+            tls_offers,
             proxy,
             records: BTreeMap::new(),
             schedule: Schedule::default(),
@@ -109,7 +113,11 @@ impl TlsChecks {
 
     /// Prepares the checks that are due, and forgets services that have gone or no longer use TLS.
     fn due(&mut self) -> Vec<TlsCheck> {
-        let mut planner = Planner::new(&mut self.targets, &self.listeners);
+        let mut planner = Planner::new(
+            &mut self.targets,
+            &self.listeners,
+            self.tls_offers.load_full(),
+        );
         let services = planner.services();
         self.records.retain(|service, _| services.contains(service));
         let now = clock::mono();

@@ -27,15 +27,26 @@ finish() {
 }
 
 block < "$repository/README.md" > first.toml
+# The backends get a self-signed certificate, as Debian's Dovecot has.
+doveadm -c /etc/dovecot/backends.conf stop
+openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=backend \
+    -keyout /run/backend.key -out /run/backend.pem 2> /dev/null
+case $(dovecot --version) in
+2.3*) printf 'ssl = yes\nssl_cert = </run/backend.pem\nssl_key = </run/backend.key\n' ;;
+*) printf 'ssl = yes\nssl_server_cert_file = /run/backend.pem\nssl_server_key_file = /run/backend.key\n' ;;
+esac >> /etc/dovecot/backends.conf
+until dovecot -c /etc/dovecot/backends.conf > /dev/null 2>&1; do sleep 0.2; done
 # This host has the addresses of the backends alone.
 ip route del local 10.0.0.0/8 dev lo
-for number in $(seq 11 30); do ip address add "10.2.0.$number/32" dev lo; done
+for number in $(seq 11 30); do ip address replace "10.2.0.$number/32" dev lo; done
 cable=
 start first.toml
 trap finish EXIT
 python3 "$repository/tests/lab/packages/cable.py" $$ 10.2.0.1 $proxy 10.2.0.2 &
 cable=$!
-# Until there is a cable, and Homing listens.
+# Until there is a cable.
+until nsenter -t $proxy -n homing backend trust -c first.toml --yes > /run/trust.log 2>&1; do sleep 0.2; done
+# Until Homing listens, and has read the pins.
 until log_in --ssl-reqd imap://10.2.0.2/; do sleep 0.2; done
 # Without TLS no password passes.
 if log_in imap://10.2.0.2/; then exit 1; fi

@@ -28,6 +28,8 @@ ln -sf "$programs/loadgen" /usr/bin/homing-loadgen
 export HOME=/root
 ip link set lo up
 ip route add local 10.0.0.0/8 dev lo
+# The backends that the pages add have no TLS, so Homing must see that they are at this machine.
+for number in 21 31; do ip address add "10.2.0.$number/32" dev lo; done
 echo '10.1.0.2 proxy.example' >> /etc/hosts
 
 # A certificate by an authority of its own.

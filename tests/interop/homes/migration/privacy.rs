@@ -6,7 +6,6 @@ use homing_kit::authority::Authority;
 use homing_kit::manual::{block, dovecot_block};
 
 use super::rig::{Mailboxes, NEW, OLD};
-use crate::interop::rig::plain_client::PlainClient;
 use homing_kit::e2e::{Site, Version};
 
 const USER: &str = "ann@example.org";
@@ -59,13 +58,6 @@ fn a_run_without_tls_is_refused_where_logins_need_it_and_both_remedies_work() {
         tls_listener(&authority, site, host, version)
     });
     tier.require_records();
-
-    // No setting demands TLS, but the backend has had it.
-    let mut imap = PlainClient::connect(tier.imap()[0]);
-    let said = imap.ask(&format!("a LOGIN {USER} {}\r\n", tier.site.password), "a ");
-    assert!(said.contains("a OK"), "{said}");
-    drop(imap);
-    assert_refused(&tier, OLD);
 
     let only_new = r#"[{ name = "new", mail_backend_tls = "starttls" }]"#;
     reload(
