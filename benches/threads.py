@@ -70,8 +70,8 @@ def cpu_times(pid: int) -> dict[int, float]:
 
 def start_ring(stack: contextlib.ExitStack, build: Target, cores: int, driver: str) -> Running:
     members = " ".join(f"{net}.1" for net in RING_NETS)
-    text = (f'director_servers = "{members}"\ndirector_ring_tls_required = false\nlogin_plain_networks = "127.0.0.0/8"\n'
-            f"{build.text}{RING_LISTENER}")
+    text = (f'director_servers = "{members}"\ndirector_ring_tls_required = false\n'
+            f'login_plain_networks = "127.0.0.0/8"\n{build.text}{RING_LISTENER}')
     measured = dataclasses.replace(build, text=f'cores = {cores}\nio_driver = "{driver}"\n{text}')
     other = dataclasses.replace(build, text=f'io_driver = "epoll"\n{text}', cpus="0")
     proxy, *_ = [stack.enter_context(Running(target, 0, net))

@@ -12,7 +12,7 @@ use homing_kit::http_client::{Answer, At, Request};
 use homing_kit::imap_backend::{Backend, OFFER};
 use homing_kit::networks::Network;
 use homing_kit::standalone::client::Client;
-use homing_kit::standalone::homing::{run, without_root};
+use homing_kit::standalone::homing::run;
 use homing_kit::standalone::{Homing, SOON, Site, clock};
 
 pub use homing_kit::standalone::homing::{open_to_all, without_root};
