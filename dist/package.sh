@@ -50,7 +50,7 @@ cp "$loadgen" "$work/homing-loadgen"
 cp loadgen/README.md loadgen/sample.svg "$work/loadgen"
 cp -r README.md SECURITY.md CHANGELOG.md tuning.md LICENSE-MIT LICENSE-APACHE docs dist/*.toml \
     dist/homing.service dist/homing.sysusers dist/homing-upgrade dist/homing-upgrade.8 dist/dovecot dist/prometheus \
-    dist/grafana dist/fail2ban dist/needrestart "$work"
+    dist/grafana dist/fail2ban dist/needrestart dist/check-upgrade "$work"
 python3 dist/sbom.py > "$work/homing.cdx.json"
 python3 dist/manual.py "$work/html"
 # The modes of a checkout depend on a umask.

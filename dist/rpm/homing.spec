@@ -31,6 +31,7 @@ cd %{homing_files}
 install -D -m 0755 homing %{buildroot}/usr/bin/homing
 install -D -m 0755 homing-loadgen %{buildroot}/usr/bin/homing-loadgen
 install -D -m 0755 homing-upgrade %{buildroot}/usr/sbin/homing-upgrade
+install -D -m 0755 check-upgrade %{buildroot}/usr/libexec/homing/check-upgrade
 install -d %{buildroot}/etc/homing
 install -D -m 0644 homing.service %{buildroot}%{_unitdir}/homing.service
 install -D -m 0644 homing.sysusers %{buildroot}%{_sysusersdir}/homing.conf
@@ -59,6 +60,7 @@ ln -s ../../../homing/dovecot-2.3.conf ../../../homing/dovecot-2.4.conf "$docs/e
 /usr/bin/homing
 /usr/bin/homing-loadgen
 /usr/sbin/homing-upgrade
+/usr/libexec/homing
 %dir /etc/homing
 # Only a first installation makes it. rpm would replace an unchanged one at an upgrade, even with noreplace.
 %ghost %config(noreplace) %attr(0644, root, root) /etc/homing/homing.toml
@@ -74,6 +76,12 @@ ln -s ../../../homing/dovecot-2.3.conf ../../../homing/dovecot-2.4.conf "$docs/e
 /usr/share/homing
 %doc /usr/share/doc/homing
 
+%pre
+# For /usr/libexec/homing/check-upgrade.
+case $(/usr/bin/homing --version 2> /dev/null) in
+"homing 1."*) ln -f /usr/bin/homing /usr/bin/homing.old ;;
+esac
+
 # Not started before it has settings, which nobody can guess.
 %post
 config=/etc/homing/homing.toml
@@ -82,7 +90,7 @@ if [ "$1" = 1 ] && [ ! -e $config ] && [ ! -L $config ]; then
 fi
 [ -x /usr/bin/systemd-sysusers ] && systemd-sysusers %{_sysusersdir}/homing.conf
 [ -d /run/systemd/system ] && systemctl daemon-reload
-exit 0
+/usr/libexec/homing/check-upgrade
 
 %preun
 if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
@@ -90,6 +98,7 @@ if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
     # Its sockets have stayed for a next start.
     homing clean || :
 fi
+[ "$1" != 0 ] || rm -f /usr/bin/homing.new
 # rpm removes a ghost file without a copy.
 config=/etc/homing/homing.toml
 if [ "$1" = 0 ] && [ -e $config ] && ! cmp -s /usr/share/homing/homing.toml $config; then

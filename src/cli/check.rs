@@ -48,7 +48,7 @@ pub(super) struct CheckArgs {
     security: bool,
     /// Also try every backend and relay without a password, list the steps that the site needs before this program can
     /// take over, and fail if there are any.
-    #[arg(long, conflicts_with = "can_start")]
+    #[arg(long)]
     upgrade: bool,
     /// Also compare this host's limits with this many clients at a time, and fail if one is too low.
     #[arg(long, value_name = "COUNT", conflicts_with = "can_start", value_parser = clap::value_parser!(u64).range(1..=MAX_CLIENTS))]
@@ -158,6 +158,9 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
             // The problems decide the exit status.
             let _ = check_logins(&args.login, &settings, file);
         }
+        if args.upgrade {
+            print_steps(&settings);
+        }
         return refuse(&problems);
     }
     describe_backends(&settings);
@@ -232,19 +235,24 @@ fn passes_audit(settings: &Config, file: &Path) -> bool {
     findings.is_empty()
 }
 
-fn needs_no_step(settings: &Config, file: &Path) -> bool {
+/// Prints the steps that an upgrade needs, and returns their number. `None`: the backends could not be tried.
+fn print_steps(settings: &Config) -> Option<usize> {
     let steps = missing_steps(settings).inspect_err(|error| eprintln!("homing: {error}"));
-    let Ok(steps) = steps else {
-        return false;
-    };
+    let steps = steps.ok()?;
     for step in &steps {
         println!("step: {step}");
     }
-    match steps.len() {
-        0 => println!("{}: no step is missing", file.display()),
-        count => eprintln!("homing: {} missing", counted(count, "step")),
+    Some(steps.len())
+}
+
+fn needs_no_step(settings: &Config, file: &Path) -> bool {
+    let missing = print_steps(settings);
+    match missing {
+        Some(0) => println!("{}: no step is missing", file.display()),
+        Some(count) => eprintln!("homing: {} missing", counted(count, "step")),
+        None => {}
     }
-    steps.is_empty()
+    missing == Some(0)
 }
 
 fn has_room(clients: u64, settings: &Config) -> bool {

@@ -280,6 +280,7 @@ fn the_check_lists_all_steps_at_once_and_passes_after_them() {
         "5 steps missing",
     ];
     assert_ends(offline(&site, "check --upgrade"), 78, &steps);
+    assert_ends(offline(&site, "check --upgrade --can-start"), 78, &steps);
     // A certificate from a CA gets no pin.
     assert_ends(
         offline(&site, "backend trust --yes"),

@@ -605,6 +605,40 @@ refuse_upgrade() {
     check_held_sessions
 }
 
+# A site whose ring has no secret keeps the program of release 1, until it has the exception. COMMAND must pass meanwhile.
+refuse_unprepared() {
+    old=$(in_it homing --version)
+    sed -i '1i director_servers = "127.0.0.1"' "$inside/etc/homing/homing.toml"
+    for _ in 1 2; do
+        must_not in_it dpkg -i /root/homing.deb < /dev/null > "$work/refusal" 2>&1
+        must grep -q "director_ring_tls_required = false" "$work/refusal"
+        [ "$(in_it homing --version)" = "$old" ] || fail "an unprepared upgrade has replaced the program"
+    done
+    must "$@"
+    sed -i '1i director_ring_tls_required = false' "$inside/etc/homing/homing.toml"
+    must in_it dpkg --configure homing > "$work/dpkg" 2>&1
+    [ "$(in_it homing --version)" != "$old" ] || fail "a prepared upgrade has kept the old program"
+    must_not exists /usr/bin/homing.new
+    must_not exists /usr/bin/homing.old
+}
+
+# The same without the released package: a script has the version of release 1.
+refuse_unprepared_script() {
+    rm "$inside/usr/bin/homing"
+    printf '#!/bin/sh\necho homing 1.4.0\n' > "$inside/usr/bin/homing"
+    chmod 755 "$inside/usr/bin/homing"
+    must in_it systemctl stop homing
+    must in_it systemctl enable homing 2>> "$work/console"
+    refuse_unprepared exists /usr/bin/homing.new
+}
+
+serves_after_restart() {
+    in_it systemctl daemon-reload
+    must in_it systemctl restart homing
+    wait_for "login after a restart" login alice
+    must cmp "/proc/$init_pid/root/proc/$(in_it systemctl show -P MainPID homing)/exe" "$inside/usr/bin/homing"
+}
+
 # Sessions at the proxy of a released package, with and without TLS, go on in the new program.
 upgrade_released_proxy() {
     cp "$HOMING_RELEASED" "$inside/root/released.deb"
@@ -616,6 +650,9 @@ upgrade_released_proxy() {
     check_held_sessions
     wait_logged homing "$(in_it homing --version) starts"
     say "$release: $(tail -n 1 "$work/held")"
+    must in_it dpkg -i /root/released.deb > "$work/dpkg" 2>&1
+    refuse_unprepared serves_after_restart
+    wait_for "login after a prepared upgrade" login alice
 }
 
 # What a page says between two fences, or in quotes behind a step's number: page PAGE ARGUMENTS OF SED.
@@ -696,6 +733,7 @@ test_release() {
     halt
     boot
     refuse_upgrade
+    refuse_unprepared_script
     halt
     if [ -n "${HOMING_RELEASED:-}" ]; then
         boot
