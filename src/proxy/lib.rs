@@ -192,7 +192,6 @@ impl MailThreads {
             queues: Arc::default(),
             proxy: Arc::clone(proxy),
             registry: Arc::clone(registry),
-            secured: backend::secured::Secured,
             penalties: penalties.unwrap_or_default(),
             turns: Arc::clone(&registry.login_turns),
             succession: Arc::default(),
@@ -515,8 +514,6 @@ impl Transfer for MailThreads {
             penalties,
             // Sessions go in frames of their own.
             registry: _,
-            // It has no state.
-            secured: _,
             // The new process has its own.
             thread: _,
             commands: _,

@@ -15,7 +15,6 @@ use std::sync::{Arc, OnceLock};
 use homing_user_table::homes::Wake;
 
 use crate::auth::penalties::SharedPenalties;
-use crate::backend::secured::Secured;
 use crate::mail_proxy::MailProxy;
 use crate::messages::upgrade::Succession;
 use crate::messages::{CommandQueue, ThreadCommand};
@@ -35,8 +34,6 @@ pub(crate) struct ThreadLink {
     pub queues: Arc<OnceLock<Vec<CommandQueue>>>,
     pub proxy: Arc<MailProxy>,
     pub registry: Arc<Registry>,
-    /// Takes what logins report of their TLS.
-    pub secured: Secured,
     pub penalties: Arc<SharedPenalties>,
     /// How many logins wait for a backend.
     pub turns: Arc<LoginTurns>,

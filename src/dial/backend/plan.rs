@@ -76,14 +76,15 @@ pub enum Verification {
     /// Those that this configuration accepts.
     By(Arc<ClientConfig>),
     /// Those of this service. Its exceptions hold by the address that is dialled, which DNS may change until then.
-    Of(Arc<BackendTrust>, BackendService),
+    /// Boxed, so that a login stays small.
+    Of(Box<(Arc<BackendTrust>, BackendService)>),
 }
 
 impl Verification {
     /// How `trust` verifies a service of a backend.
     pub fn of(trust: &Arc<BackendTrust>, service: BackendService) -> Verification {
         if service.id().is_named() {
-            return Verification::Of(Arc::clone(trust), service);
+            return Verification::Of(Box::new((Arc::clone(trust), service)));
         }
         let address = Some(service.id().default_locator());
         let client = trust.client(Endpoint { service, address });
@@ -93,7 +94,8 @@ impl Verification {
     pub(super) fn config_at(self, peer: IpAddr) -> Arc<ClientConfig> {
         match self {
             Verification::By(config) => config,
-            Verification::Of(trust, service) => {
+            Verification::Of(named) => {
+                let (trust, service) = *named;
                 let address = Some(peer);
                 Arc::clone(&trust.client(Endpoint { service, address }).config)
             }

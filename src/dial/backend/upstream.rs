@@ -1,7 +1,6 @@
 //! One connection to a backend.
 
 use std::io;
-use std::mem::take;
 use std::net::IpAddr;
 use std::ops::{Deref, DerefMut};
 
@@ -10,7 +9,7 @@ use homing_mail::{Secret, proxy_protocol};
 use homing_os::driver::Driver;
 use homing_tls::{Stream, Tls, TlsError};
 
-use super::plan::{DialPlan, ProxyHeader, TlsPlan};
+use super::plan::{DialPlan, ProxyHeader, TlsPlan, UpstreamTls};
 
 /// Why a connection to a backend has failed.
 #[derive(Debug, thiserror::Error)]
@@ -71,18 +70,25 @@ pub struct Upstream {
     /// The address that was dialled.
     peer: IpAddr,
     header: ProxyHeader,
-    /// [`TlsPlan::Never`] once TLS has begun.
-    tls: TlsPlan,
+    /// The TLS that has yet to begin. With the flag apart, it takes less of a login than a [`TlsPlan`].
+    tls: Option<UpstreamTls>,
+    has_implicit_tls: bool,
 }
 
 impl Upstream {
     pub(super) fn new(stream: Stream, peer: IpAddr, plan: DialPlan) -> Upstream {
+        let (tls, has_implicit_tls) = match plan.tls {
+            TlsPlan::Never => (None, false),
+            TlsPlan::OnRequest(tls) => (Some(tls), false),
+            TlsPlan::Implicit(tls) => (Some(tls), true),
+        };
         Upstream {
             stream,
             phase: Phase::Connecting,
             peer,
             header: plan.header,
-            tls: plan.tls,
+            tls,
+            has_implicit_tls,
         }
     }
 
@@ -107,15 +113,15 @@ impl Upstream {
         if let Some(header) = header {
             self.stream.send(Secret::new(header), io);
         }
-        match self.tls {
-            TlsPlan::Implicit(_) => self.start_tls(io).map(|()| Opening::Handshake),
-            TlsPlan::OnRequest(_) | TlsPlan::Never => Ok(Opening::Plain),
+        if self.has_implicit_tls {
+            return self.start_tls(io).map(|()| Opening::Handshake);
         }
+        Ok(Opening::Plain)
     }
 
     /// Whether the plan allows STARTTLS, and TLS has not begun.
     pub fn may_start_tls(&self) -> bool {
-        matches!(self.tls, TlsPlan::OnRequest(_))
+        self.tls.is_some() && !self.has_implicit_tls
     }
 
     /// Begins the handshake, after the dialogue has agreed on STARTTLS.
@@ -123,9 +129,7 @@ impl Upstream {
     /// # Errors
     /// The plan has no TLS, or no certificate can have the expected name.
     pub fn start_tls(&mut self, io: &mut dyn Driver) -> Result<(), UpstreamError> {
-        let (TlsPlan::OnRequest(tls) | TlsPlan::Implicit(tls)) = take(&mut self.tls) else {
-            return Err(DialogueError::NoTls.into());
-        };
+        let tls = self.tls.take().ok_or(DialogueError::NoTls)?;
         let config = tls.verification.config_at(self.peer);
         let client = Tls::client(config, self.peer, tls.name.as_deref())?;
         self.stream.begin_tls(client, io);

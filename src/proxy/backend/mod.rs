@@ -5,7 +5,6 @@
 //! | `link` | the settings by which backends are reached, and which certificates they must have |
 //! | `tls_choice` | when TLS with a backend begins |
 //! | `pool` | backends of one listener alone |
-//! | `secured` | what a login reports of its TLS |
 //! | `unreachable` | backends that this proxy cannot connect to |
 //! | `password_tests` | whether backends check passwords |
 //! | `session_probes` | asks sessions whether their backend still completes commands |
@@ -26,7 +25,6 @@ pub(crate) mod password_tests;
 pub(crate) mod pool;
 pub(crate) mod probed;
 pub(crate) mod resets;
-pub(crate) mod secured;
 pub(crate) mod session_probes;
 pub(crate) mod tls_choice;
 pub(crate) mod unclosed;

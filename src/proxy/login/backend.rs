@@ -17,7 +17,6 @@ use super::handshake::choose_records;
 use super::route;
 use super::state::{Login, LoginEnd};
 use crate::backend::link::Caller;
-use crate::backend::secured::ServerRole;
 use crate::backend::unreachable::is_silence;
 use crate::limits::backend_turns::Contact;
 use crate::limits::greetings::Ungreeted;
@@ -225,10 +224,6 @@ impl Login {
         let handshake = &mut self.handshakes[Side::Backend as usize];
         if input.is_secured {
             *handshake = None;
-            if let Some(address) = self.session.backend() {
-                let role = ServerRole::of(self.client.service.policy.protocol);
-                context.link.secured.note(address, role);
-            }
             self.session.backend_secured();
         }
         match input.plain {

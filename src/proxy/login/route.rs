@@ -8,7 +8,6 @@ use homing_settings::{BackendTls, Config};
 use homing_wire::identity::{BackendId, BackendService};
 
 use crate::backend::link::BackendLink;
-use crate::backend::secured::ServerRole;
 use crate::backend::tls_choice::with_starttls;
 use crate::config::Service;
 use crate::placement::{Placement, UserBackend};
@@ -96,16 +95,12 @@ fn reached(
 ) -> Destination {
     let route = session.route();
     let backend = address.id();
-    let role = ServerRole::of(service.policy.protocol);
     let Some(link) = own_link(session, service, placement, backend) else {
-        return with_starttls(route, &service.config, placement.at(address, role));
+        return with_starttls(route, &service.config, placement.endpoint(address));
     };
     let port = port_by(route, link.config(), service.policy.protocol);
-    with_starttls(
-        route,
-        link.config(),
-        placement.at_by(link, BackendService::new(backend, port), role),
-    )
+    let endpoint = placement.endpoint(BackendService::new(backend, port));
+    with_starttls(route, link.config(), endpoint)
 }
 
 /// Whether the auth service has said which backend it is, or the listener has its own: then the user is not placed.

@@ -23,7 +23,6 @@ use homing_settings::backend_tls::Endpoint;
 
 use crate::backend::link::BackendLink;
 use crate::backend::password_tests::records::{TestResults, TestedServer};
-use crate::backend::secured::ServerRole;
 use crate::messages::upgrade::Succession;
 use crate::registry::{LiveSession, Registry, SessionInfo, UserPlaces};
 use crate::thread_link::ThreadLink;
@@ -150,16 +149,6 @@ impl Placement {
         }
         let address = Some(service.id().default_locator());
         Endpoint { service, address }
-    }
-
-    /// [`Placement::endpoint`] for a login.
-    pub fn at(&mut self, service: BackendService, _: ServerRole) -> Endpoint {
-        self.endpoint(service)
-    }
-
-    /// [`Placement::endpoint`] for a login at a backend whose tag has settings of its own.
-    pub fn at_by(&mut self, _: &BackendLink, service: BackendService, _: ServerRole) -> Endpoint {
-        self.endpoint(service)
     }
 
     /// The link of a backend whose tag has settings of its own.
