@@ -555,7 +555,7 @@ mod tests {
     #[test]
     fn the_numbers_of_the_kinds_stay() {
         let numbers = KINDS.map(|kind| kind as u8);
-        assert!(numbers.into_iter().eq((0..20).chain(22..29)));
+        assert!(numbers.into_iter().eq((0..20).chain(22..30)));
     }
 
     #[test]

@@ -16,11 +16,11 @@ use super::{Answer, Cause, Declaration, Listed, Statement, findings};
 findings! {
     // Real logins and deliveries.
 
-    /// Check the backend's certificate, its name, and `ssl_client_ca_file`.
+    /// Check the backend's certificate, its name, and `ssl_client_ca_file`. `homing backend trust` pins a key.
     backend_tls(): BackendTls, No,
         heading: "TLS with {} fails",
         next: "homing proxy certificates", see: "docs/guides/backend-tls.md";
-    /// Other proxies have no such failure. Check this proxy's `ssl_client_ca_file`.
+    /// Other proxies have no such failure. Check this proxy's `ssl_client_ca_file` and `homing.pins`.
     proxy_backend_tls(): BackendTls, No,
         heading: "TLS with backends fails at {}",
         next: "homing proxy certificates", see: "docs/guides/backend-tls.md";

@@ -17,6 +17,7 @@ use homing_kit::e2e::{
     BACKENDS, Case, Client, DirectorTier, DirectorTierSpec, Dovecot, HOMING, PATIENCE, Site, User,
     Version, wait_until,
 };
+use homing_kit::standalone::homing::PLAIN_RING;
 
 const DIRECTOR: &str = include_str!("../../../docs/appendix/director.md");
 const LOGIN: &str = include_str!("../../../docs/protocol/login.md");
@@ -189,7 +190,10 @@ fn become_a_service(tier: &mut DirectorTier) -> PathBuf {
     let version = tier.proxy.version();
     let settings = tier.site.path().join("service.toml");
     let backends = [0, 1, 2].map(|number| tier.backend(number));
-    let text = format!("director_mail_servers = \"{}\"\n", backends.join(" "));
+    let text = format!(
+        "{PLAIN_RING}director_mail_servers = \"{}\"\n",
+        backends.join(" ")
+    );
     fs::write(&settings, text).expect("settings");
     let block = dovecot_block("docs/appendix/dovecot-service.md", version, "homing");
     let block = here(&block, &tier.proxy, &settings, tier.site.address(31));

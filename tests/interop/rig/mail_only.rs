@@ -7,7 +7,8 @@ use homing_kit::e2e::{Site, Supervised};
 /// Starts Homing and waits until it is ready. It is killed when this is dropped. Its log is `homing.log`.
 pub fn start(site: &Site, settings: &str) -> Supervised {
     let file = site.path().join("homing.toml");
-    let has_user = settings.lines().any(|line| line.starts_with("user = "));
+    let has_user = (settings.lines().take_while(|line| !line.starts_with('[')))
+        .any(|line| line.starts_with("user = "));
     let user = if has_user { "" } else { "user = \"nobody\"\n" };
     fs::write(&file, format!("{user}{settings}")).expect("settings");
     let mut homing = Supervised::start(site.path(), &file, &site.path().join("homing.log"));

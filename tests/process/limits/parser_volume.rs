@@ -12,7 +12,7 @@ use std::time::Duration;
 use homing_kit::e2e::status_field;
 
 use crate::process::lmtp::volume::{self as lmtp_volume, LINE, text};
-use crate::process::rig::stage::{lone, metric, open_to_all};
+use crate::process::rig::stage::{lone, metric, open_to_all, without_root};
 use homing_kit::networks::Network;
 use homing_kit::standalone::homing::PROGRAM;
 use homing_kit::standalone::{Homing, SOON, Site, wait_until};
@@ -79,7 +79,7 @@ impl Proxy {
         lmtp_volume::serve((backend, LMTP).into(), true, &Default::default());
         serve((backend, DOVEADM).into(), converse_as_doveadm);
         serve((backend, QUOTA_STATUS).into(), converse_as_quota_status);
-        let mut site = lone(Site::new());
+        let mut site = without_root(lone(Site::new()));
         open_to_all(&site);
         let password_file = site.path("password");
         std::fs::write(&password_file, "secret\n").unwrap();

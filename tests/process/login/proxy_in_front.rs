@@ -5,7 +5,7 @@ use std::thread;
 
 use crate::process::limits::silent_clients::connect_from;
 use crate::process::rig::services::{ALL, Spoken};
-use crate::process::rig::stage::{Stage, lone, lone_site, order};
+use crate::process::rig::stage::{Stage, lone, lone_site, order, without_root};
 use homing_kit::networks::Network;
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::{Homing, Site, wait_until};
@@ -83,7 +83,7 @@ fn circle(spoken: Spoken, network: &Network) -> [Homing; 2] {
     let [one, two] = [1, 2].map(|host| SocketAddr::from((network.address(host), 10_000)));
     [(one, two), (two, one)].map(|(own, other)| {
         let name = spoken.name;
-        lone(Site::new())
+        without_root(lone(Site::new()))
             .set("director_mail_servers", &format!("\"{}\"", other.ip()))
             .set(&format!("{name}_backend_port"), &other.port().to_string())
             .append(&format!(

@@ -8,7 +8,7 @@ use std::thread;
 use homing_kit::base64::base64;
 use parking_lot::Mutex;
 
-use crate::process::rig::stage::{http, lone, order};
+use crate::process::rig::stage::{http, lone, order, without_root};
 use homing_kit::networks::Network;
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::{Homing, Site};
@@ -224,7 +224,7 @@ impl Served {
         let services = [one, two].map(|ip| Service::start(spoken, (ip, port).into()));
         let (name, front) = (spoken.name, SocketAddr::from((front, port)));
         let (settings, more) = settings([one, two], port);
-        let site = lone(Site::new()).append(&format!(
+        let site = without_root(lone(Site::new())).append(&format!(
             "[[listener]]\ntype = \"{name}\"\naddress = \"{front}\"\n{more}"
         ));
         let set = |site: Site, (key, value): (String, String)| site.set(&key, &value);

@@ -170,6 +170,5 @@ mod interop {
             .find(|line| line.starts_with("Uid:"))
             .unwrap();
         assert!(!uids.contains("\t0"), "{uids}");
-        assert!(homing.log().contains("user is not set: running as "));
     }
 }

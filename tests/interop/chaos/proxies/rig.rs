@@ -191,7 +191,7 @@ impl Rig {
         let clients = address(CLIENTS);
         let mut keys = format!(
             "director_mail_servers = \"{}\"\nbase_dir = {:?}\ncores = 2\nshutdown_timeout = \"8 s\"\n\
-             mail_backends_without_tls = \"10.77.0.0/24\"\n\
+             user = \"nobody\"\nmail_backends_without_tls = \"10.77.0.0/24\"\n\
              login_plain_networks = \"{clients}\"\nmail_unlimited_networks = \"{clients}\"\n",
             BACKENDS.map(address).join(" "),
             self.path(proxy, ""),
