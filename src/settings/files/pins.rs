@@ -38,20 +38,27 @@ pub(crate) fn beside(config_file: &Path) -> Option<PathBuf> {
     Some(file.with_extension("pins"))
 }
 
-/// Reads a file of pins. One that does not exist has none.
+/// Reads a file of pins. One that does not exist has none, and nor has one in a folder that this user cannot enter: root
+/// may start Homing with a configuration there.
 ///
 /// # Errors
 /// The file cannot be read, or has a wrong line.
 pub fn read_pins(file: &Path) -> Result<Pins, SetupError> {
     const WHAT: &str = "the file of pins";
     let bytes = match read_bytes(file, MAX_BYTES) {
-        Err(TrustFileError::Io(error)) if error.kind() == ErrorKind::NotFound => {
-            return Ok(Pins::new());
-        }
+        Err(TrustFileError::Io(_)) if is_out_of_sight(file) => return Ok(Pins::new()),
         other => other.map_err(|error| SetupError::file(WHAT, file, error))?,
     };
     let text = plain(&bytes).map_err(|fault| SetupError::file(WHAT, file, fault))?;
     parse(&String::from_utf8_lossy(text)).map_err(|error| SetupError::file(WHAT, file, error))
+}
+
+fn is_out_of_sight(file: &Path) -> bool {
+    let kind = file.metadata().err().map(|error| error.kind());
+    matches!(
+        kind,
+        Some(ErrorKind::NotFound | ErrorKind::PermissionDenied)
+    )
 }
 
 fn parse(text: &str) -> Result<Pins, LineError> {

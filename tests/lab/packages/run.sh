@@ -609,6 +609,7 @@ refuse_upgrade() {
 refuse_unprepared() {
     old=$(in_it homing --version)
     sed -i '1i director_servers = "127.0.0.1"' "$inside/etc/homing/homing.toml"
+    printf '[[listener]]\ntype = "ring"\naddress = "127.0.0.1:9090"\n' >> "$inside/etc/homing/homing.toml"
     for _ in 1 2; do
         must_not in_it dpkg -i /root/homing.deb < /dev/null > "$work/refusal" 2>&1
         must grep -q "director_ring_tls_required = false" "$work/refusal"

@@ -185,7 +185,7 @@ trust_backends() {
 
 # The page has the pins of the first proxy copied to the others.
 copy_pins() {
-    must grep -qF 'Copy `/etc/homing/homing.pins`' "$here/../../../$page"
+    must grep -qF 'and `/etc/homing/homing.pins` with' "$here/../../../$page"
     for machine in $proxy2 $proxy3; do
         must cp -p "/proc/$proxy1/root/etc/homing/homing.pins" "/proc/$machine/root/etc/homing/"
     done

@@ -78,6 +78,8 @@ check_private_folders() {
     must in_it chmod 700 /etc/homing
     must_not in_it homing check > "$work/check" 2>&1
     must grep -q "every reload and upgrade will fail" "$work/check"
+    must in_it timeout "$PATIENCE" systemctl restart homing
+    wait_for "login with a configuration that only root can read" login alice
 }
 
 test_untidy() {
