@@ -38,7 +38,10 @@ for file in usr/bin/homing usr/share/homing/tier.toml usr/lib/systemd/system/hom
     etc/needrestart/conf.d/homing.conf; do
     ls "$dir/$file" > /dev/null 2>&1 || ls "$dir/$file".gz > /dev/null || fail "no $file in the package"
 done
-"$dir/usr/bin/homing" check -c "$dir/usr/share/homing/homing.toml" || fail "the settings in the package are wrong"
+# With the account that the package's scripts create.
+{ cat /etc/passwd && echo 'homing:x:65533:65534::/:/usr/sbin/nologin'; } > "$dir/passwd"
+unshare --mount sh -c 'mount --bind "$0/passwd" /etc/passwd && "$0/usr/bin/homing" check -c "$0/usr/share/homing/homing.toml"' \
+    "$dir" || fail "the settings in the package are wrong"
 /var/cache/homing/cyclonedx/bin/python "$(dirname "$0")/sbom.py" "$dir"
 rpm -qp --configfiles "$package" | grep -qx /etc/homing/homing.toml || fail "settings would be overwritten in an upgrade"
 rpm -qp --scripts "$package" > "$dir/scripts"
