@@ -51,7 +51,7 @@ pub struct ProbedPort {
     pub protocol: String,
     /// Why it has failed; null: it has passed.
     pub error: Option<String>,
-    /// It has failed for want of TLS, or of a trusted certificate.
+    /// The probe has failed because the port has no TLS, or no trusted certificate.
     #[serde(default, rename = "untrusted")]
     pub is_untrusted: bool,
 }

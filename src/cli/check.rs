@@ -116,7 +116,7 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
     }
     let is_staged = who.as_ref().is_some_and(|who| is_staged(file, who));
     if is_staged {
-        settings.pin_file = Some(Path::new(SERVICE_CONFIG).with_extension("pins"));
+        settings.pin_file = settings::files::pin_file_beside(Path::new(SERVICE_CONFIG));
         println!(
             "note: {}: its rights were not checked, since Homing's user cannot enter its folder. A proxy could not \
              reload it from there",

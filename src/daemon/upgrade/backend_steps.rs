@@ -37,7 +37,7 @@ pub enum BackendStep {
         /// The `[[tag]]` table that gets the line.
         tag: Option<String>,
     },
-    /// They have no TLS.
+    /// Some ports of backends or relays offer no TLS.
     AllowClearText {
         /// Each as `SERVER:PORT`.
         ports: Vec<String>,

@@ -17,7 +17,7 @@ pub struct KnownBackend {
     pub id: BackendId,
     /// The host name that it was given by.
     pub host_name: Option<String>,
-    /// Its tag; empty for none.
+    /// The backend's tag; empty if it has none.
     pub tag: String,
     /// The saved state has it out of service.
     pub is_down: bool,
@@ -52,7 +52,7 @@ impl KnownBackend {
     /// Looks up the address of a named backend. May block.
     ///
     /// # Errors
-    /// It has none now.
+    /// The backend's host name has no address now.
     pub fn locate(&self) -> Result<Server, NotLocated> {
         let address = match self.id.dns_name(self.host_name.as_deref()) {
             Some(name) => {

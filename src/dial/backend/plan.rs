@@ -73,10 +73,10 @@ pub struct UpstreamTls {
 /// Which certificates a connection accepts.
 #[derive(Clone, Debug)]
 pub enum Verification {
-    /// Those that this configuration accepts.
+    /// Accepts the certificates that this TLS configuration accepts.
     By(Arc<ClientConfig>),
-    /// Those of this service. Its exceptions hold by the address that is dialled, which DNS may change until then.
-    /// Boxed, so that a login stays small.
+    /// Accepts the certificates that are trusted for this backend port. Exceptions apply by the address that is dialled,
+    /// which DNS may change until then. Boxed, so that a login stays small.
     Of(Box<(Arc<BackendTrust>, BackendService)>),
 }
 

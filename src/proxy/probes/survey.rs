@@ -36,11 +36,11 @@ pub enum SurveyError {
 /// Whether a port would get a password.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PortTrust {
-    /// Its certificate comes from a trusted CA, its key is pinned, or the settings accept any.
+    /// The port's certificate comes from a trusted CA, its key is pinned, or the settings accept any.
     Accepted,
-    /// It has no TLS, and needs it.
+    /// The port offers no TLS, and the settings make no exception for it.
     NoTls,
-    /// Its certificate comes from no trusted CA.
+    /// The port's certificate comes from no trusted CA.
     UnknownIssuer(String),
     /// Its certificate comes from a trusted CA, and lacks the expected name.
     WrongName(String),

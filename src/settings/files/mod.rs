@@ -11,7 +11,7 @@
 mod error;
 mod names;
 mod password;
-pub(crate) mod pins;
+mod pins;
 mod secrets;
 
 use std::collections::BTreeSet;
@@ -20,7 +20,7 @@ use std::path::PathBuf;
 pub use error::SetupError;
 pub use names::names;
 pub use password::{read_password, read_passwords};
-pub use pins::{Pins, read_pins};
+pub use pins::{Pins, pin_file_beside, read_pins};
 
 use crate::Config;
 use crate::mail::serves_mail;

@@ -33,7 +33,7 @@ enum LineError {
 }
 
 /// The file of pins that belongs to a configuration file: `homing.pins` beside `homing.toml`.
-pub(crate) fn beside(config_file: &Path) -> Option<PathBuf> {
+pub fn pin_file_beside(config_file: &Path) -> Option<PathBuf> {
     let file = std::path::absolute(config_file).ok()?;
     Some(file.with_extension("pins"))
 }

@@ -57,7 +57,7 @@ pub(crate) fn resolve(
     sockets: &Sockets,
     problems: &mut Problems<'_>,
 ) -> Config {
-    s.pin_file = crate::files::pins::beside(problems.file);
+    s.pin_file = crate::files::pin_file_beside(problems.file);
     s.has_default_state_path = document.place(key::state_path).is_none();
     if s.has_default_state_path {
         s.state_path = network.default_state_path(problems.file);

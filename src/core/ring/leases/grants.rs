@@ -19,7 +19,7 @@ pub(crate) struct Grants {
     by_proxy: BTreeMap<Fingerprint, Grant>,
     /// Until then leases may last that the process before this one has granted.
     incomplete_until: Mono,
-    /// The leases that our last roll call has listed, whoever has granted them.
+    /// The leases in this proxy's last roll call, including those that other proxies have granted.
     listed: Vec<(Fingerprint, Grant)>,
 }
 

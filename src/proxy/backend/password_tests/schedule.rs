@@ -66,7 +66,8 @@ impl Schedule {
         if now < last.next || is_busy || self.running.len() >= MAX_RUNNING {
             return false;
         }
-        (last.began, last.next) = (Some(now), now + PAUSE);
+        last.began = Some(now);
+        last.next = now + PAUSE;
         self.running.insert(server, account);
         true
     }
