@@ -30,6 +30,7 @@ use crate::messages::ring::Message;
 use candidate_names::CandidateWatcher;
 use homing_core::host_names::HostNames;
 use homing_os::mailbox::Mailbox;
+use homing_proxy::MailProxy;
 use homing_settings::network::Network;
 use homing_user_table::UserTable;
 use host_names::{HostNameWatcher, Reloaded};
@@ -43,6 +44,7 @@ use scheduler::Scheduler;
 pub struct Dns {
     scheduler: Scheduler,
     user_table: Arc<UserTable>,
+    mail: Arc<MailProxy>,
     ring: Arc<Mailbox<Message>>,
     reloads: Sender<Reloaded>,
     watches_backends: bool,
@@ -56,6 +58,7 @@ impl Dns {
         host_names: HostNames,
         network: Arc<dyn Network + Send + Sync>,
         user_table: Arc<UserTable>,
+        mail: Arc<MailProxy>,
         ring: Arc<Mailbox<Message>>,
     ) -> Dns {
         let mut scheduler = Scheduler::default();
@@ -74,6 +77,7 @@ impl Dns {
         let mut dns = Dns {
             scheduler,
             user_table,
+            mail,
             ring,
             reloads,
             watches_backends: false,
@@ -113,7 +117,7 @@ impl Dns {
 
     fn watch_backends(&mut self) {
         if !self.watches_backends
-            && let Some(watcher) = BackendWatcher::new(&self.user_table, &self.ring)
+            && let Some(watcher) = BackendWatcher::new(&self.user_table, &self.mail, &self.ring)
         {
             match self.scheduler.add(watcher, never()) {
                 Ok(()) => self.watches_backends = true,

@@ -1,4 +1,5 @@
-//! Probes the configured backends that the ring lacks, and adds those that pass (`backend_auto_add`).
+//! Probes the configured backends that the ring lacks, and adds those that pass and are trusted
+//! (`backend_auto_add`).
 //!
 //! These probes have no part in votes: other proxies may not know the backend yet.
 
@@ -7,15 +8,17 @@ use std::net::IpAddr;
 
 use super::Worker;
 use super::probe::{Probing, without_errno};
+use super::trust_probes::TrustProbes;
 use crate::candidates::candidates;
 use homing_core::Mono;
 use homing_core::health::candidates::Candidate;
-use homing_core::health::{Probe, Step};
+use homing_core::health::{Distrust, Probe, Step};
 use homing_core::locators::{LocatorState, Locators};
 use homing_core::ring::{Level, Request, RingView, TierCommand};
 use homing_core::snapshot::Snapshot;
 use homing_dial::backend::UpstreamError;
 use homing_os::driver::{Driver, Event};
+use homing_proxy::Server;
 use homing_settings::ConfiguredBackend;
 use homing_wire::identity::BackendId;
 
@@ -28,8 +31,18 @@ pub(super) struct AutoAdd {
     candidates: BTreeMap<BackendId, Candidate>,
     /// The probes under way, by the owners of their sockets.
     probing: BTreeMap<u32, Probing>,
-    /// The obstacles that the log has named: a check of a backend, or with `None` its address.
-    logged: BTreeSet<(BackendId, Option<usize>)>,
+    trust: TrustProbes,
+    /// The obstacles that the log has named.
+    logged: BTreeSet<(BackendId, Obstacle)>,
+}
+
+/// Why a backend is not added.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Obstacle {
+    Address,
+    /// The check of this index fails.
+    Check(usize),
+    Distrust,
 }
 
 impl AutoAdd {
@@ -85,14 +98,14 @@ impl AutoAdd {
         if let Err(why) = result {
             self.log_once(
                 probe.backend,
-                Some(probe.check),
+                Obstacle::Check(probe.check),
                 &format!("a check fails: {why}"),
             );
         }
     }
 
-    fn log_once(&mut self, backend: BackendId, check: Option<usize>, why: &str) {
-        if self.logged.insert((backend, check)) {
+    fn log_once(&mut self, backend: BackendId, obstacle: Obstacle, why: &str) {
+        if self.logged.insert((backend, obstacle)) {
             tracing::warn!(
                 "backend {backend} is new in the setting backends, and is not added yet: {why}"
             );
@@ -113,10 +126,24 @@ impl Worker {
         // Backends that hang must not keep the others from their turn.
         backends.sort_by_key(|backend| waiting.get(&backend.id).and_then(Candidate::due));
         let may_add = snapshot.synced && self.ring_view.as_ref().is_some_and(knows_removals);
+        let mut passing = Vec::new();
         for backend in backends {
             match self.free_address(backend.id, &snapshot) {
-                Some(address) => self.try_candidate(backend, address, may_add),
+                Some(address) => passing.extend(self.try_candidate(backend, address)),
                 None => drop(self.auto_add.candidates.remove(&backend.id)),
+            }
+        }
+        let servers = passing.iter().map(|(_, server)| server.clone()).collect();
+        let trust = &mut self.auto_add.trust;
+        trust.update(servers, &self.setup, self.now);
+        let distrust = trust.distrust();
+        for (backend, _) in passing {
+            match distrust.get(&backend.id) {
+                None if may_add => self.admit_candidate(backend),
+                None | Some(Distrust::Untried) => {}
+                Some(Distrust::Proven(why)) => {
+                    self.auto_add.log_once(backend.id, Obstacle::Distrust, why);
+                }
             }
         }
     }
@@ -139,25 +166,44 @@ impl Worker {
         } else {
             return address;
         };
-        self.auto_add.log_once(backend, None, &why);
+        self.auto_add.log_once(backend, Obstacle::Address, &why);
         None
     }
 
-    fn try_candidate(&mut self, backend: &ConfiguredBackend, address: IpAddr, may_add: bool) {
+    /// Begins a probe that is due. Returns the backend if it passes its checks.
+    fn try_candidate<'a>(
+        &mut self,
+        backend: &'a ConfiguredBackend,
+        address: IpAddr,
+    ) -> Option<(&'a ConfiguredBackend, Server)> {
         let id = backend.id;
         let checks = &self.health.policy().checks;
         let new = || Candidate::new(id, backend.tag.as_bytes(), checks, self.now);
         let candidate = self.auto_add.candidates.entry(id).or_insert_with(new);
-        if may_add && candidate.admit(self.now) {
-            let text = format!(
-                "backend {id} is new in the setting backends and passes its checks: adding it"
-            );
-            self.carry_out(Step::Say(Level::Info, text));
-            self.carry_out(Step::Ask(Request::Command(addition(backend))));
-        } else if self.auto_add.probing.len() < PROBES_MAX
+        let passes = candidate.passes();
+        if self.auto_add.probing.len() < PROBES_MAX
             && let Some(probe) = candidate.begin_probe(self.now)
         {
             self.probe_candidate(probe, backend.name.as_deref(), address);
+        }
+        let server = Server {
+            id,
+            address,
+            host_name: backend.name.as_deref().map(Box::from),
+            tag: Some(backend.tag.clone()).filter(|tag| !tag.is_empty()),
+        };
+        passes.then_some((backend, server))
+    }
+
+    fn admit_candidate(&mut self, backend: &ConfiguredBackend) {
+        let candidate = self.auto_add.candidates.get_mut(&backend.id);
+        if candidate.is_some_and(|candidate| candidate.admit(self.now)) {
+            let text = format!(
+                "backend {} is new in the setting backends and passes its checks: adding it",
+                backend.id
+            );
+            self.carry_out(Step::Say(Level::Info, text));
+            self.carry_out(Step::Ask(Request::Command(addition(backend))));
         }
     }
 

@@ -18,6 +18,7 @@ use super::probe::without_errno;
 use super::returns::PendingReturns;
 use super::shown_certificates::ShownCertificates;
 use super::target::Target;
+use super::trust_probes::TrustProbes;
 use super::unfenced_users::UnfencedUsers;
 use crate::dns::MemberNames;
 use crate::messages::health::{FIRST_TICKET, HealthHandle, Message};
@@ -189,6 +190,7 @@ impl Worker {
             ticket: FIRST_TICKET,
             flushes: BTreeMap::new(),
             returns: PendingReturns::default(),
+            trust_of_returns: TrustProbes::default(),
             fence_command: None,
             unfenced_users: UnfencedUsers::default(),
             signs: Vec::new(),
@@ -405,6 +407,7 @@ impl Worker {
         let Some(view) = self.view() else {
             return;
         };
+        self.probe_trust_of_returns();
         let (now, wall) = (self.now, clock::wall());
         let steps = self
             .health

@@ -12,6 +12,7 @@
 //! | [`health_thread`] | the thread |
 //! | `steps` | carries out what was decided |
 //! | [`target`] | what a check needs of the machine: authorities, the password |
+//! | `trust_probes` | tries the TLS of backends that are about to return or to be added |
 //! | `unfenced_users` | keeps the users of a failed backend from expiring until it is fenced |
 //!
 //! One thread has a driver, from which everything comes. It shares no CPU by right: like control it
@@ -29,6 +30,7 @@ mod returns;
 mod shown_certificates;
 mod steps;
 pub mod target;
+mod trust_probes;
 mod unfenced_users;
 
 use std::collections::BTreeMap;
@@ -52,6 +54,7 @@ use probe::Probing;
 use returns::PendingReturns;
 use shown_certificates::ShownCertificates;
 use target::Target;
+use trust_probes::TrustProbes;
 use unfenced_users::UnfencedUsers;
 
 pub use health_thread::{HealthThread, Setup};
@@ -92,6 +95,7 @@ struct Worker {
     /// Backends whose users are being moved away, by the tickets of these requests.
     flushes: BTreeMap<Ticket, BackendId>,
     returns: PendingReturns,
+    trust_of_returns: TrustProbes,
     /// The fence command, while it runs.
     fence_command: Option<Handle>,
     unfenced_users: UnfencedUsers,

@@ -1,14 +1,34 @@
-//! Health's `up` waits until doveadm has kicked the backend's former users (docs/guides/failover.md).
+//! The return of a backend waits until it is trusted, and until doveadm has kicked its former users
+//! (docs/guides/failover.md).
 
 use std::collections::BTreeMap;
 
 use homing_core::Mono;
 use homing_core::health::{Health, Kind, Step};
 use homing_core::ring::{Request, TierCommand};
-use homing_proxy::ReturnCheck;
+use homing_proxy::{ReturnCheck, Server};
 use homing_wire::identity::BackendId;
 
-use super::Setup;
+use super::{Setup, Worker};
+
+impl Worker {
+    /// Tries the TLS of the backends that are down and pass their checks, and tells health the results.
+    pub(super) fn probe_trust_of_returns(&mut self) {
+        let snapshot = self.setup.user_table.snapshot();
+        let servers = self.health.returning_backends().filter_map(|id| {
+            let tag = &self.health.view()?.backends.get(&id)?.tag;
+            Some(Server {
+                id,
+                address: snapshot.locators.of(id)?,
+                host_name: snapshot.host_name(id),
+                tag: (!tag.is_empty()).then(|| String::from_utf8_lossy(tag).into_owned()),
+            })
+        });
+        let trust = &mut self.trust_of_returns;
+        trust.update(servers.collect(), &self.setup, self.now);
+        self.health.set_distrust(trust.distrust());
+    }
+}
 
 /// The backends that health wants up, and whose old processes are being kicked.
 #[derive(Default)]

@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use crate::Mono;
+use crate::health::Distrust;
 use crate::ring::{Level, Request, Resolved, TierCommand};
 use crate::words::counted;
 use homing_wire::dns_name::DnsName;
@@ -90,6 +91,8 @@ struct Service {
     left: BTreeSet<DnsName>,
     /// The removed targets that the log has named.
     removed: BTreeSet<DnsName>,
+    /// The new targets that would get no password.
+    untrusted: BTreeMap<DnsName, Distrust>,
     /// The log has said that targets were not added for [`MAX_NAMED`].
     is_full: bool,
 }
@@ -179,6 +182,24 @@ impl BackendLookups {
         services.any(|service| service.targets.contains(name))
     }
 
+    /// Names the new targets of an SRV set that would get no password, each with the cause. They are not added. Call it
+    /// before [`BackendLookups::ended`].
+    pub fn set_untrusted(&mut self, name: &DnsName, causes: BTreeMap<DnsName, Distrust>) {
+        let Some(service) = self.services.get_mut(name) else {
+            return;
+        };
+        for (target, distrust) in &causes {
+            let is_logged = matches!(service.untrusted.get(target), Some(Distrust::Proven(_)));
+            if let Distrust::Proven(why) = distrust
+                && !is_logged
+            {
+                let line = format!("srv:{name}: {target} is not added yet: {why}");
+                self.steps.push(Step::SayOfBackend(Level::Warning, line));
+            }
+        }
+        service.untrusted = causes;
+    }
+
     /// A lookup has ended. After an error all stays as the last answer had it.
     pub fn ended(&mut self, query: &Query, result: Result<Found, impl Display>, now: Mono) {
         // Its backend may have been removed meanwhile.
@@ -230,6 +251,7 @@ impl BackendLookups {
             return;
         }
         let (removed, new): (BTreeSet<_>, BTreeSet<_>) = (service.targets.difference(&list.named))
+            .filter(|target| !service.untrusted.contains_key(*target))
             .cloned()
             .partition(|target| list.removed.contains(&BackendId::of_name(target)));
         let mut say = |level, text: String| {

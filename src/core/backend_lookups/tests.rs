@@ -86,6 +86,23 @@ fn only_new_targets_are_added_and_only_in_a_synced_ring() {
 }
 
 #[test]
+fn a_target_is_added_only_when_it_is_trusted() {
+    let mut lookups = with_service(list(&["a"]));
+    let untried = BTreeMap::from([(name("b"), Distrust::Untried)]);
+    lookups.set_untrusted(&name("_imap.test"), untried);
+    assert!(lookups.take_steps().is_empty());
+    assert!(answer(&mut lookups, &["a", "b"]).is_empty());
+    let cause = Distrust::Proven("its key is not pinned".to_owned());
+    let untrusted = || BTreeMap::from([(name("b"), cause.clone())]);
+    lookups.set_untrusted(&name("_imap.test"), untrusted());
+    lookups.set_untrusted(&name("_imap.test"), untrusted());
+    assert_eq!(lookups.take_steps().len(), 1, "one line for both");
+    assert_eq!(answer(&mut lookups, &["a", "b", "c"]), ["c"]);
+    lookups.set_untrusted(&name("_imap.test"), BTreeMap::new());
+    assert_eq!(answer(&mut lookups, &["a", "b"]), ["b"]);
+}
+
+#[test]
 fn targets_do_not_fill_the_list() {
     let many = Vec::from_iter((1..MAX_NAMED).map(|number| format!("old-{number}")));
     let mut lookups = with_service(list(&Vec::from_iter(many.iter().map(String::as_str))));

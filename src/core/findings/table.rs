@@ -209,8 +209,8 @@ findings! {
         next: "homing backend health", see: "docs/guides/failover.md#when-users-do-not-move";
     /// A standby has no other finding, and its pair would not fail over.
     check_rejected(): NoFailover, AtRisk,
-        heading: "a check that another backend has passed is rejected at {}, which will neither return to service \
-                  nor take over a pair by itself: repair its passdb or certificate",
+        heading: "a check's password or the certificate is rejected at {}, which will neither return to service \
+                  nor take over a pair by itself: repair its passdb or certificate, or run `homing backend trust`",
         next: "homing backend health", see: "docs/guides/health-checks.md#a-rejected-password-or-certificate";
     /// Write a check, or remove the listener.
     health_listener_without_check(): NoFailover, AtRisk,

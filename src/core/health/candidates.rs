@@ -78,11 +78,15 @@ impl Candidate {
         }
     }
 
-    /// Whether the ring is to add the backend now: each check has passed `rise` times in a row. After a yes the ring
-    /// gets some time to do so.
+    /// Whether each check has passed `rise` times in a row.
+    pub fn passes(&self) -> bool {
+        self.trials.values().all(|trial| trial.passes >= trial.rise)
+    }
+
+    /// Whether the ring is to add the backend now, since it [passes](Candidate::passes). After a yes the ring gets some
+    /// time to do so.
     pub fn admit(&mut self, now: Mono) -> bool {
-        let passes = self.trials.values().all(|trial| trial.passes >= trial.rise);
-        let is_admitted = passes && self.paused_until <= now;
+        let is_admitted = self.passes() && self.paused_until <= now;
         if is_admitted {
             self.paused_until = now + RETRY;
         }

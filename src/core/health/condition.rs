@@ -49,8 +49,16 @@ impl Health {
         })
     }
 
-    /// The condition of a backend. It is doubtful if no check votes.
+    /// The condition of a backend.
     pub(super) fn condition(&self, backend: BackendId) -> Condition {
+        match self.condition_by_checks(backend) {
+            Condition::Good if self.distrust.contains_key(&backend) => Condition::Doubtful,
+            condition => condition,
+        }
+    }
+
+    /// The condition by the backend's checks alone. It is doubtful if no check votes.
+    pub(super) fn condition_by_checks(&self, backend: BackendId) -> Condition {
         self.watches_of(backend)
             .filter_map(|(&probe, watch)| self.check_condition(probe, watch))
             .max()

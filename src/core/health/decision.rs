@@ -63,6 +63,8 @@ pub enum Decision {
     ReturnBlocked(Obstacle),
     /// Health has taken it down, and it rejects the password or certificate of a check that another backend has passed.
     DownAndRejecting,
+    /// Health has taken it down. It passes its checks, but would get no password, for this cause.
+    DownAndUntrusted(String),
     /// Health has taken it down too often. It is good, and comes back if it stays so for this many seconds.
     HoldDown(u64),
     /// The backend is a standby that was down when its primaries failed. It is good, and stays down.
@@ -133,6 +135,7 @@ capacity: Capacity { serving, needed, .. },
             Decision::DownAndRejecting => {
                 f.write_str("down by health, and rejects a check that another backend has passed")
             }
+            Decision::DownAndUntrusted(why) => write!(f, "down by health, and not trusted: {why}"),
             Decision::HoldDown(seconds) => write!(
                 f,
                 "down by health, and good: it has failed again and again, and waits {seconds} s"
@@ -153,7 +156,10 @@ impl Decision {
         let stays = |decision: &Decision| {
             matches!(
                 decision,
-                Decision::ReturnBlocked(_) | Decision::StaleStandby | Decision::DownAndRejecting
+                Decision::ReturnBlocked(_)
+                    | Decision::StaleStandby
+                    | Decision::DownAndRejecting
+                    | Decision::DownAndUntrusted(_)
             )
         };
         before.is_none_or(|before| before.word() != self.word() || stays(self) != stays(before))
@@ -169,6 +175,7 @@ impl Decision {
             | Decision::GoingDown
             | Decision::StaleStandby
             | Decision::DownAndRejecting
+            | Decision::DownAndUntrusted(_)
             | Decision::ReturnBlocked(_) => Level::Warning,
             Decision::Down
             | Decision::Fenced(_)
@@ -196,6 +203,7 @@ impl Decision {
             | Decision::Fenced(_)
             | Decision::ReturnBlocked(_)
             | Decision::DownAndRejecting
+            | Decision::DownAndUntrusted(_)
             | Decision::HoldDown(_)
             | Decision::StaleStandby => "down",
             Decision::SlowStart(_) => "rising",

@@ -80,6 +80,11 @@ impl Health {
     }
 
     fn explain_down(&self, observed: &Observation<'_>) -> Decision {
+        if let Some(why) = self.proven_distrust(observed.id)
+            && observed.vote != Verdict::Good
+        {
+            return Decision::DownAndUntrusted(why.to_owned());
+        }
         let dispute = observed.backend.standby_dispute.map(Obstacle::Standby);
         match dispute.or_else(|| self.tier_obstacle()) {
             _ if !observed.is_checked => Decision::ReturnBlocked(Obstacle::Unchecked),
@@ -145,6 +150,7 @@ impl Health {
                 }
             }
             Decision::Floor(_) => RecoveryException::Floor,
+            Decision::DownAndUntrusted(_) => RecoveryException::RejectedCheck,
             Decision::SharedFailure { .. } => RecoveryException::SharedFailure,
             _ if !is_drained_and_up && self.is_rejecting(id) => RecoveryException::RejectedCheck,
             _ if is_disputed => RecoveryException::SplitVote,

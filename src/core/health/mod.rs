@@ -24,6 +24,7 @@
 //! | `not_accepting` | backends that are full, and keep their sessions |
 //! | `isolation` | a proxy that alone reaches no backend |
 //! | `rejections` | checks whose password or certificate is rejected |
+//! | `trust` | backends that would get no password after their return |
 //! | `unusable` | checks whose password or TLS files cannot be read |
 //! | `probe_budget` | how many sessions the probes of such a backend may cost |
 //! | `flush` | when the users of a backend that is down leave it |
@@ -75,6 +76,7 @@ mod shared_failures;
 mod signs;
 mod standby;
 mod transitions;
+mod trust;
 mod under_way;
 mod unusable;
 pub mod votes;
@@ -90,6 +92,7 @@ pub use floor::Capacity;
 pub use marks::Marks;
 pub use probe_budget::ProbeBudget;
 pub use rows::Row;
+pub use trust::Distrust;
 pub use votes::Votes;
 
 /// A check, as far as it is decided here. How it is made, the driver knows.
@@ -287,6 +290,7 @@ pub struct Health {
     shared_failures: shared_failures::SharedFailures,
     relapses: BTreeMap<BackendId, relapse::Relapses>,
     rejections: rejections::Rejections,
+    distrust: BTreeMap<BackendId, Distrust>,
     unusable: unusable::UnusableChecks,
     fence: fence::Fence,
     /// The tags that are logged as having no backend left.
@@ -323,6 +327,7 @@ impl Health {
             shared_failures: shared_failures::SharedFailures::default(),
             relapses: BTreeMap::new(),
             rejections: rejections::Rejections::default(),
+            distrust: BTreeMap::new(),
             unusable: unusable::UnusableChecks::default(),
             fence: fence::Fence::default(),
             exhausted_tags: BTreeSet::new(),

@@ -287,6 +287,7 @@ pub fn run(control: Control) -> Result<(), ControlError> {
         control.names,
         Arc::new(SystemNetwork),
         Arc::clone(lookups.user_table()),
+        Arc::clone(&handles.own),
         ring.mailbox(),
     );
     let health = HealthThread::start(health::Setup {

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{Read, Write};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::process::{Command, Stdio};
@@ -11,9 +11,10 @@ use std::sync::Arc;
 use homing_kit::authority::Pem;
 use homing_kit::imap_backend::{Backend, OFFER};
 use homing_kit::manual::block;
+use homing_kit::name_server::{NameServer, Zone};
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::homing::{PROGRAM, end_with_us, run, wait_end};
-use homing_kit::standalone::{SOON, Site, wait_until};
+use homing_kit::standalone::{Homing, SOON, Site, wait_until};
 use rcgen::{
     BasicConstraints, Certificate, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair,
 };
@@ -235,6 +236,101 @@ fn another_key_at_the_address_of_a_pinned_backend_needs_its_fingerprint() {
     assert_ends(enable(), 0, &[]);
 }
 
+/// Whether `backend list` has the backend in service.
+fn is_up(site: &Site, backend: &str) -> bool {
+    let listed = order(site, &["backend", "list"]).1;
+    let mut rows = listed
+        .lines()
+        .map(|row| Vec::from_iter(row.split_whitespace()));
+    rows.any(|row| row.first() == Some(&backend) && row.contains(&"up"))
+}
+
+fn with_quick_check(site: Site) -> Site {
+    site.set("health_slow_start", "'0 s'").append(&format!(
+        "[[health_check]]\nprotocol = 'imap'\nport = {PORT}\ninterval = '1 s'\nrise = 1\nfall = 1\n"
+    ))
+}
+
+#[test]
+fn a_reinstalled_backend_returns_only_with_a_pin_and_one_with_its_key_at_once() {
+    let network = Network::start(4);
+    let (tls, _) = self_signed();
+    let [kept, reinstalled, _spare] =
+        [1, 2, 3].map(|host| backend(&network, host, Some(Arc::clone(&tls))));
+    let site = with_quick_check(site(&network, "10.77.0.2-10.77.0.4")).set("health_floor", "0");
+    assert_ends(offline(&site, "backend trust --yes"), 0, &["3 keys pinned"]);
+    let homing = site.start();
+    let site = &homing.site;
+    for (backend, address) in [(kept, "10.77.0.2"), (reinstalled, "10.77.0.3")] {
+        backend.close_port();
+        wait_until("the failover", || !is_up(site, address));
+    }
+
+    let (other_key, pem) = self_signed();
+    let _back = [(2, other_key), (1, tls)].map(|(host, tls)| backend(&network, host, Some(tls)));
+    wait_until("the return", || is_up(site, "10.77.0.2"));
+    wait_until("the cause, and the command", || {
+        let log = homing.log();
+        let mut lines = log
+            .lines()
+            .filter(|line| line.contains("homing backend trust"));
+        lines.any(|line| line.contains("10.77.0.3: down by health, and not trusted"))
+    });
+    assert!(!is_up(site, "10.77.0.3"));
+    let trust = format!("backend trust --fingerprint {}", fingerprint(site, &pem));
+    assert_ends(offline(site, &trust), 0, &["1 key pinned"]);
+    wait_until("the return", || is_up(site, "10.77.0.3"));
+}
+
+#[test]
+fn a_new_entry_or_srv_target_joins_only_when_it_is_trusted() {
+    const SERVICE: &str = "_imap._tcp.dovecot.test";
+    let network = Network::start(4);
+    let _backends = [1, 2, 3].map(|host| backend(&network, host, Some(self_signed().0)));
+    let site = with_quick_check(site(&network, &format!("srv:{SERVICE}")));
+    let state = format!("{:?}", site.path("state"));
+    let site = site
+        .set("backend_auto_add", "true")
+        .set("state_path", &state)
+        .set("director_servers", "'127.0.0.1'")
+        .listen("ring", "127.0.0.1:9090".parse().unwrap(), "");
+    let with_target = |zone: Zone, host: usize| {
+        let name = format!("imap-{host}.dovecot.test");
+        let ip: IpAddr = address(host).parse().unwrap();
+        zone.address(&name, ip).service(SERVICE, &name, PORT)
+    };
+    let mut dns = NameServer::start([127, 0, 0, 53].into(), &with_target(Zone::default(), 1));
+    let start = |site: &Site, dns: &NameServer| dns.resolving(&site.command());
+    site.write();
+    let command = start(&site, &dns);
+    let mut homing = Homing::start(site, command);
+    wait_until("the first target", || {
+        is_up(&homing.site, "imap-1.dovecot.test")
+    });
+    homing.terminate();
+
+    dns.serve(&with_target(with_target(Zone::default(), 1), 2));
+    let backends = format!("'srv:{SERVICE} 10.77.0.4'");
+    homing.site.change("director_mail_servers", &backends);
+    homing.start_again_with(start(&homing.site, &dns));
+    let new = ["imap-2.dovecot.test", "10.77.0.4"];
+    for said in [
+        "imap-2.dovecot.test is not added yet",
+        "backends, and is not added yet",
+    ] {
+        assert!(homing.wait_log(said).contains("homing backend trust"));
+    }
+    assert!(!new.iter().any(|backend| is_up(&homing.site, backend)));
+
+    let mut trust = Command::new(PROGRAM);
+    trust.args(["backend", "trust", "--yes", "--config"]);
+    let (status, said, _) = run(dns.resolving(trust.arg(homing.site.config())));
+    assert_ends((status, said), 0, &["3 keys pinned"]);
+    wait_until("both", || {
+        new.iter().all(|backend| is_up(&homing.site, backend))
+    });
+}
+
 #[test]
 fn any_certificate_gets_passwords_where_the_settings_say_so() {
     let network = Network::start(2);
@@ -281,6 +377,10 @@ fn the_check_lists_all_steps_at_once_and_passes_after_them() {
     ];
     assert_ends(offline(&site, "check --upgrade"), 78, &steps);
     assert_ends(offline(&site, "check --upgrade --can-start"), 78, &steps);
+    let mut with_lmtp = self::site(&network, "10.77.0.2");
+    with_lmtp = with_lmtp.listen("lmtp", "127.0.0.1:1024".parse().unwrap(), "");
+    let both = ["needs a list of networks", steps[0]];
+    assert_ends(offline(&with_lmtp, "check --upgrade"), 78, &both);
     // A certificate from a CA gets no pin.
     assert_ends(
         offline(&site, "backend trust --yes"),

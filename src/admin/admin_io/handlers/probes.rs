@@ -39,7 +39,7 @@ pub(in crate::admin_io) fn run(
 ) -> Result<ProbedPorts, ApiError> {
     let probed = match probe {
         Probe::Backend(_) if daemon.mail.presence.is_open().is_none() => Ok(Vec::new()),
-        Probe::Backend(request) => locate(request)?.probe(&daemon.mail),
+        Probe::Backend(request) => daemon.mail.probe(&[locate(request)?]),
         Probe::Doveadm => daemon.mail.backend_kicks.probe(&daemon.user_table),
     };
     let items = probed

@@ -105,6 +105,7 @@ impl Stage {
             HostNames::new(HOSTS.map(|host| (host, "", BackendId::new(ip(1))))),
             Arc::clone(&network) as Arc<dyn Network + Send + Sync>,
             Arc::new(user_table(config.clone())),
+            Arc::new(homing_proxy::MailProxy::new(config.clone())),
             Arc::clone(&ring),
         );
         Stage {
@@ -210,10 +211,12 @@ fn a_reload_changes_how_often() {
 
 #[test]
 fn without_names_there_is_no_thread() {
+    let config = SharedConfig::new(every(OFTEN));
     let dns = Dns::start(
         HostNames::default(),
         Arc::new(homing_settings::network::SystemNetwork),
-        Arc::new(user_table(SharedConfig::new(every(OFTEN)))),
+        Arc::new(user_table(config.clone())),
+        Arc::new(homing_proxy::MailProxy::new(config)),
         Arc::new(Mailbox::new().unwrap()),
     );
     assert!(!dns.scheduler.has_thread());
