@@ -64,16 +64,19 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
         true => Sockets::Unseen,
         false => Sockets::FromSettings,
     };
-    let Loaded {
-        mut settings,
-        warnings,
-    } = match settings::load_with(file, &SystemNetwork, &sockets) {
+    let (loaded, mut problems) = match settings::load_for_check(file, &SystemNetwork, &sockets) {
+        Ok((_, errors)) if !errors.is_empty() && !args.upgrade => return refuse(&errors),
         Ok(loaded) => loaded,
         Err(problems) => return refuse(&problems),
     };
-    let (mut problems, warnings): (Vec<_>, Vec<_>) = warnings
+    let Loaded {
+        mut settings,
+        warnings,
+    } = loaded;
+    let (faults, warnings): (Vec<_>, Vec<_>) = warnings
         .into_iter()
         .partition(|it| it.is_fault && !args.can_start);
+    problems.extend(faults);
     for warning in &warnings {
         println!("warning: {warning}");
     }

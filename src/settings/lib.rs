@@ -53,7 +53,7 @@ pub use listening::own_backends::OwnBackend;
 pub use listening::role::{HandedSocket, UnderMaster};
 pub use loading::admin_guess::guess_admin_addresses;
 pub use loading::load::{
-    Attempt, Loaded, attempt, certificates, listeners, load, load_with, parse, read,
+    Attempt, Loaded, attempt, certificates, listeners, load, load_for_check, load_with, parse, read,
 };
 pub use loading::problem::{Problem, describe_problems};
 pub use loading::resolve::Sockets;

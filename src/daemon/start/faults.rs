@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::{io, iter};
 
 use nix::fcntl::{AT_FDCWD, AtFlags};
-use nix::unistd::{AccessFlags, faccessat};
+use nix::unistd::{AccessFlags, faccessat, geteuid};
 
 use super::ring;
 use crate::certificates::CertificateLoader;
@@ -38,6 +38,9 @@ use homing_settings::{Config, FlushUri, Listener, ListenerKind};
 
 /// The account that the packages create.
 const OWN_USER: &str = "homing";
+/// The remedy for a system without that account.
+pub(crate) const CREATE_ACCOUNT: &str =
+    "create Homing's account by `useradd --system --user-group --shell /usr/sbin/nologin homing`";
 /// How long the keeper may take to answer a question about certificates. No client waits for that.
 const KEEPER_ANSWER_MS: u16 = 20_000;
 /// Bytes that a mail proxy reserves after its large files are loaded. Most are the stacks of some fifteen threads.
@@ -98,6 +101,12 @@ pub fn default_user(settings: &Config) -> Option<String> {
 pub fn own_user() -> Option<&'static str> {
     let who = privileges::account(OWN_USER, None).ok()?;
     (!who.uid.is_root()).then_some(OWN_USER)
+}
+
+/// Whether this process runs as `nobody` for lack of Homing's account, as one does that the last release has started.
+pub(crate) fn lacks_own_account(settings: &Config) -> bool {
+    let is_nobody = privileges::account("nobody", None).is_ok_and(|who| who.uid == geteuid());
+    is_nobody && settings.user.is_none() && serves_only_mail(settings) && own_user().is_none()
 }
 
 /// What is wrong with the certificates for mail clients. One of many that a pattern has found ends no start.
@@ -232,8 +241,9 @@ fn find_with_limit(subject: &Subject<'_>, max_alias_warnings: usize) -> (Vec<Fau
         && listeners.any(|listener| listener.kind.is_proxied())
     {
         let what = if serves_only_mail(subject.settings) && !asks_dovecot(subject.settings) {
-            "mail clients are never served as root: leave user unset, and create Homing's account by \
-             `useradd --system --user-group --shell /usr/sbin/nologin homing`"
+            &format!(
+                "mail clients are never served as root: leave user unset, and {CREATE_ACCOUNT}"
+            )
         } else {
             "mail clients are never served as root: set user to Dovecot's default_internal_user, who may \
              use auth's sockets. Without Dovecot remove each [[listener]] of type login, userdb and notify"

@@ -50,10 +50,7 @@ impl KnownBackend {
     }
 
     /// Looks up the address of a named backend. May block.
-    ///
-    /// # Errors
-    /// The backend's host name has no address now.
-    pub fn locate(&self) -> Result<Server, NotLocated> {
+    fn locate(&self) -> Result<Server, NotLocated> {
         let address = match self.id.dns_name(self.host_name.as_deref()) {
             Some(name) => {
                 known_names::learn(&name);
@@ -72,6 +69,19 @@ impl KnownBackend {
             tag: Some(self.tag.clone()).filter(|tag| !tag.is_empty()),
         })
     }
+}
+
+/// Looks up all `backends`, and returns those that are found. `missing` gets the others, unless they are out of service.
+pub fn locate_all(backends: &[KnownBackend], missing: &mut Vec<NotLocated>) -> Vec<Server> {
+    let mut servers = Vec::new();
+    for backend in backends {
+        match backend.locate() {
+            Ok(server) => servers.push(server),
+            Err(_) if backend.is_down => {}
+            Err(error) => missing.push(error),
+        }
+    }
+    servers
 }
 
 /// The backends of the settings with the targets of their SRV records, as the commands in the saved state have changed

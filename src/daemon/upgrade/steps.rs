@@ -10,19 +10,27 @@ use homing_proxy::{SurveyError, survey};
 use homing_settings::Config;
 
 use super::backend_steps::{BackendStep, backend_steps};
-use super::known_backends::known_backends;
+use super::known_backends::{known_backends, locate_all};
+use crate::start::faults::{CREATE_ACCOUNT, lacks_own_account};
 
 /// One thing that a site lacks. It displays as the cause, and on further lines what to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum UpgradeStep {
     /// A backend or a relay would get no password.
     Backend(BackendStep),
+    /// The proxy runs as `nobody`, and its next start as root would be refused.
+    CreateAccount,
 }
 
 impl fmt::Display for UpgradeStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             UpgradeStep::Backend(step) => step.fmt(f),
+            UpgradeStep::CreateAccount => write!(
+                f,
+                "any process of nobody can give commands, so root no longer starts Homing as that user\n  \
+                 {CREATE_ACCOUNT}"
+            ),
         }
     }
 }
@@ -32,21 +40,14 @@ impl fmt::Display for UpgradeStep {
 /// # Errors
 /// A file of CAs or pins cannot be used, or descriptors are short.
 pub fn missing_steps(config: &Config) -> Result<Vec<UpgradeStep>, SurveyError> {
-    Ok(Vec::from_iter(
-        of_backends(config)?.into_iter().map(UpgradeStep::Backend),
-    ))
+    let mut steps = Vec::from_iter(of_backends(config)?.into_iter().map(UpgradeStep::Backend));
+    steps.extend(lacks_own_account(config).then_some(UpgradeStep::CreateAccount));
+    Ok(steps)
 }
 
 fn of_backends(config: &Config) -> Result<Vec<BackendStep>, SurveyError> {
     let (backends, mut not_located) = known_backends(config);
-    let mut servers = Vec::new();
-    for backend in &backends {
-        match backend.locate() {
-            Ok(server) => servers.push(server),
-            Err(error) if !backend.is_down => not_located.push(error),
-            Err(_) => {}
-        }
-    }
+    let servers = locate_all(&backends, &mut not_located);
     let mut steps = backend_steps(config, &survey(config, &servers)?);
     // A backend that is out of service gets no client, so it need not respond.
     let is_down = |id| {

@@ -59,6 +59,21 @@ pub fn load_with(
     attempt(path, network, sockets)?.complete()
 }
 
+/// As [`load_with`], but also succeeds if only `allow` lists are wrong, and then returns those errors too. They change
+/// no other setting, so a check can go on and list everything at once. No proxy may listen by such settings.
+pub fn load_for_check(
+    path: &Path,
+    network: &dyn Network,
+    sockets: &Sockets,
+) -> Result<(Loaded, Vec<Problem>), Vec<Problem>> {
+    let Attempt { loaded, errors, .. } = read_settings(path, &read_file(path)?, network, sockets)?;
+    if errors.iter().all(|error| error.key == "listener.allow") {
+        Ok((loaded, errors))
+    } else {
+        Err(errors)
+    }
+}
+
 /// As [`load_with`], but also succeeds while the network is not ready. Any other error may follow from that, and shows
 /// only when nothing is missing.
 pub fn attempt(
@@ -66,12 +81,20 @@ pub fn attempt(
     network: &dyn Network,
     sockets: &Sockets,
 ) -> Result<Attempt, Vec<Problem>> {
-    let text = read(path).map_err(|what| {
+    let attempt = read_settings(path, &read_file(path)?, network, sockets)?;
+    if attempt.errors.is_empty() || !attempt.missing.is_empty() {
+        Ok(attempt)
+    } else {
+        Err(attempt.errors)
+    }
+}
+
+fn read_file(path: &Path) -> Result<String, Vec<Problem>> {
+    read(path).map_err(|what| {
         let mut problems = Problems::new(path, "");
         problems.error(None, "", format!("The configuration file {what}"), "");
         problems.errors
-    })?;
-    attempt_text(path, &text, network, sockets)
+    })
 }
 
 /// The certificates for mail clients that a configuration file names. No other machine is asked for anything. `None`:
@@ -116,10 +139,11 @@ pub fn parse(
     network: &dyn Network,
     sockets: &Sockets,
 ) -> Result<Loaded, Vec<Problem>> {
-    attempt_text(file, text, network, sockets)?.complete()
+    read_settings(file, text, network, sockets)?.complete()
 }
 
-fn attempt_text(
+/// Fails only if the text is no TOML. Any other error is in the result.
+fn read_settings(
     file: &Path,
     text: &str,
     network: &dyn Network,
@@ -140,12 +164,12 @@ fn attempt_text(
     } = problems;
     let missing = Vec::from_iter(errors.iter().filter(|it| it.is_temporary).cloned());
     match settings {
-        Some(settings) if errors.is_empty() || !missing.is_empty() => Ok(Attempt {
+        Some(settings) => Ok(Attempt {
             loaded: Loaded { settings, warnings },
             missing,
             errors,
         }),
-        _ => Err(errors),
+        None => Err(errors),
     }
 }
 

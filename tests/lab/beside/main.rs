@@ -6,6 +6,7 @@
 mod going_back;
 mod keeper;
 mod member;
+mod printed_steps;
 mod ring;
 mod rolling;
 mod successor;

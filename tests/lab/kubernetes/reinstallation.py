@@ -83,6 +83,7 @@ def reinstall(directory: Path) -> str:
 
 def upgrade_chart(_: Scene) -> None:
     """With --reuse-values, under which the values that the released chart lacks have no defaults."""
+    expect_rejection(f"{UPGRADE} --set backends.tls.name=other.example.org", "step: ")
     shell(f"{UPGRADE} --set commonLabels.team=mail")
     shell(f"{ROLLOUT}\nhelm test mail")
     shell(f"helm rollback mail\n{ROLLOUT}")

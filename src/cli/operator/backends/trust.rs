@@ -13,7 +13,7 @@ use crate::operator::Done;
 use crate::operator::connection::source::load;
 use crate::operator::failure::{Code, Failure, Outcome};
 use homing_daemon::upgrade::backend_steps::{backend_steps, written};
-use homing_daemon::upgrade::known_backends::{KnownBackend, known_backends};
+use homing_daemon::upgrade::known_backends::{KnownBackend, known_backends, locate_all};
 use homing_os::files::{self, Leftover};
 use homing_proxy::{PortTrust, Server, SurveyError, SurveyedPort, survey};
 use homing_settings::network::{Network, SystemNetwork};
@@ -99,9 +99,14 @@ pub(crate) fn run(args: &TrustArgs) -> Done {
     let mut outcome = Outcome::default();
     let servers = servers(args, &config, &mut outcome)?;
     let mut ports = ports_of(&servers, args, &config)?;
-    if ports.is_empty() {
+    if servers.is_empty() && ports.is_empty() {
+        return Err(Failure::not_found(
+            "no backend was found, so nothing was tried",
+        ));
+    } else if ports.is_empty() {
         println!(
-            "no pin is needed: each backend is at this machine, has an exception, or gets no password from here"
+            "no pin is needed for {}: each is at this machine, has an exception, or gets no password from here",
+            counted(servers.len(), "backend")
         );
     }
     let mut keys: BTreeMap<(String, KeyPin), ShownKey<'_>> = BTreeMap::new();
@@ -231,15 +236,13 @@ fn servers(
         let tag = args.tag.as_deref().unwrap_or_default();
         let meant = args.hosts.iter().map(|host| meant_by(host, tag, &backends));
         backends = meant.collect::<Result<Vec<_>, _>>()?.concat();
+        // A name that the operator has given must be found.
+        backends
+            .iter_mut()
+            .for_each(|backend| backend.is_down = false);
         missing.clear();
     }
-    let mut servers = Vec::new();
-    for backend in backends {
-        match backend.locate() {
-            Ok(server) => servers.push(server),
-            Err(error) => missing.push(error),
-        }
-    }
+    let servers = locate_all(&backends, &mut missing);
     for error in missing {
         outcome.report(&Failure::not_found(error));
     }
