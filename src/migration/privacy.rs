@@ -46,8 +46,8 @@ pub(super) enum ClearText {
     Password { old: BackendId, new: BackendId },
 }
 
-const REMEDIES: &str =
-    "a doveadm listener with ssl = yes and set doveadm_backend_tls_port, or use --allow-clear-text";
+const REMEDIES: &str = "a doveadm listener with ssl = yes and set doveadm_backend_tls_port, or use --allow-clear-text. \
+    Backends without any TLS belong into mail_backends_without_tls";
 
 /// Fails if a connection to or from a backend whose logins need TLS would have none.
 pub(super) fn check(source: BackendPrivacy, target: BackendPrivacy) -> Result<(), ClearText> {

@@ -92,6 +92,16 @@ class Proxy:
         lines = [json.loads(line) for line in report.read_text().splitlines()] if report.exists() else []
         return replace(run, report={line["user"]: line for line in lines})
 
+    def add_setting(self, line: str) -> None:
+        file = self.directory / "homing.toml"
+        file.write_text(f"{line}\n{file.read_text()}")
+        self.reload()
+
+    def reload(self) -> None:
+        run = self.run("reload")
+        if run.status != 0:
+            raise Void(str(run))
+
     def log(self) -> str:
         return (self.directory / "log").read_text(errors="replace")
 

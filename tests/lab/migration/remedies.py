@@ -24,6 +24,7 @@ from dovecot_settings import DOVEADM_PASSWORD, DOVEADM_PORT, Namespace, Settings
 from isolation import SITE, make_directory
 from judge import differences, lost_mail, read_mailbox
 from page_blocks import block
+from parts.namespaces import ip
 from parts.secret_files import secret_file
 from proxy import Proxy, Run
 from relay import relay
@@ -31,6 +32,8 @@ from servers import NEW, OLD, PORT_BEHIND_RELAY, PROXY
 
 ANN, BEN, CLEO = USERS = ("ann@example.org", "ben@example.org", "cleo@example.org")
 STANDBY = "127.0.2.22"
+# No interface has these, so Homing takes them for other machines.
+REMOTE = ("198.51.100.11", "198.51.100.21")
 DIRECTORY = SITE / "case"
 V23, V24 = Settings("2.3"), Settings("2.4")
 LOGINS = f'migration_master_user = "{MASTER_USER}"\nmigration_password_file = "{DIRECTORY}/master-password"\n'
@@ -41,12 +44,20 @@ PULLING = NEW_DOVECOT[NEW_DOVECOT.index("dsync_features") :]
 class Site:
     """Each user has mail in INBOX and Work at the old backend, and a Sieve script."""
 
-    def __init__(self, stack: ExitStack, old: Settings, new: Settings, settings: str = "", standby: str = "") -> None:
-        self.old = stack.enter_context(Dovecot(DIRECTORY / "old", OLD, old, USERS))
-        self.new = stack.enter_context(Dovecot(DIRECTORY / "new", NEW, new, USERS))
+    def __init__(
+        self,
+        stack: ExitStack,
+        old: Settings,
+        new: Settings,
+        settings: str = "",
+        standby: str = "",
+        addresses: tuple[str, str] = (OLD, NEW),
+    ) -> None:
+        self.old = stack.enter_context(Dovecot(DIRECTORY / "old", addresses[0], old, USERS))
+        self.new = stack.enter_context(Dovecot(DIRECTORY / "new", addresses[1], new, USERS))
         secret_file(DIRECTORY / "master-password", MASTER_PASSWORD)
         lines = [
-            f'backends = "{OLD}@old {NEW}@new {standby}"',
+            f'backends = "{self.old.address}@old {self.new.address}@new {standby}"',
             f'doveadm_password_file = "{secret_file(DIRECTORY / "doveadm-password", DOVEADM_PASSWORD)}"',
             f"doveadm_backend_port = {DOVEADM_PORT}",
             settings,
@@ -86,6 +97,15 @@ def save(server: Dovecot, user: str, folder: str) -> None:
 
 def for_doveadm(setting: str) -> str:
     return section("protocol doveadm", section("namespace inbox", setting))
+
+
+def self_signed(folder: Path, *addresses: str) -> tuple[Path, Path]:
+    """Makes a certificate for these addresses, and its key."""
+    certificate, key = folder / "backend.crt", folder / "backend.key"
+    request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=backend"
+    extensions = f"-addext subjectAltName=IP:{',IP:'.join(addresses)} -addext basicConstraints=CA:FALSE"
+    subprocess.run(f"{request} {extensions} -keyout {key} -out {certificate}".split(), check=True, capture_output=True)
+    return certificate, key
 
 
 def printed(pattern: str, run: Run) -> str:
@@ -367,10 +387,7 @@ def real_time_priority() -> Iterator[None]:
 
 def tls(stack: ExitStack) -> None:
     """imapc is as private as the logins, and verifies the old backend if they do."""
-    certificate, key = DIRECTORY / "backend.crt", DIRECTORY / "backend.key"
-    request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=backend"
-    extensions = f"-addext subjectAltName=IP:{OLD},IP:{NEW} -addext basicConstraints=CA:FALSE"
-    subprocess.run(f"{request} {extensions} -keyout {key} -out {certificate}".split(), check=True, capture_output=True)
+    certificate, key = self_signed(DIRECTORY, OLD, NEW)
     old = replace(V23, more=f"ssl = yes\nssl_cert = <{certificate}\nssl_key = <{key}")
     new = f"ssl = yes\nssl_server_cert_file = {certificate}\nssl_server_key_file = {key}\n{PULLING}"
     site = Site(stack, old, replace(V24, more=new), f'{LOGINS}ssl_client_ca_file = "{certificate}"')
@@ -386,8 +403,37 @@ def tls(stack: ExitStack) -> None:
     site.judge(ANN, site.new)
 
 
+def remote_without_tls(stack: ExitStack) -> None:
+    site = Site(stack, V23, V24, addresses=REMOTE)
+    site.expect(75, "mail_backends_without_tls", ANN)
+    site.expect(75, "TLS", ANN, "--allow-clear-text")
+    assert not site.new.home(ANN).exists()
+    site.proxy.add_setting(f'mail_backends_without_tls = "{" ".join(REMOTE)}"')
+    site.migrates(ANN)
+
+
+def remote_self_signed(stack: ExitStack) -> None:
+    """The manual's listeners. The new Dovecot knows no pins, and has the old one's certificate as its CA."""
+    def with_listener(settings: Settings, address: str) -> Settings:
+        folder = make_directory(DIRECTORY / address)
+        self_signed(folder, address)
+        shutil.copy(DIRECTORY / REMOTE[0] / "backend.crt", folder / "ca.pem")
+        lines = block("docs/migrate/dovecot-2.4.md", f"dovecot-{settings.version}", "doveadm-tls")
+        return replace(settings, more=lines.replace("/etc/dovecot", str(folder)))
+
+    site = Site(stack, with_listener(V23, REMOTE[0]), with_listener(V24, REMOTE[1]), addresses=REMOTE)
+    site.expect(75, "doveadm_backend_tls_port", ANN)
+    site.proxy.add_setting(block("docs/migrate/dovecot-2.4.md", "toml", "doveadm_backend_tls_port"))
+    site.expect(75, "homing backend trust", ANN)
+    assert not site.new.home(ANN).exists()
+    trust = site.proxy.run("backend", "trust", "--yes")
+    assert trust.status == 0 and "2 keys pinned" in trust.output, trust
+    site.proxy.reload()
+    site.migrates(ANN)
+
+
 BY_DSYNC = (selection, used_inbox, names, separator, script_file, links, linked_inbox, global_include, lost_source,
-            virtual_folder, group, pair)
+            virtual_folder, group, pair, remote_without_tls, remote_self_signed)
 WITH_LOGINS = (stock_settings, mbox, public_name, uidl_format, own_command, probe_after_own_command, wrong_view,
                unlisted, tls)
 CASES: dict[str, Callable[[ExitStack], None]] = {case.__name__: case for case in (*BY_DSYNC, *WITH_LOGINS)}
@@ -397,6 +443,10 @@ def main() -> None:
     if not set(sys.argv[1:]) <= set(CASES):
         sys.exit(f"the cases are: {', '.join(CASES)}")
     isolation.enter()
+    for address in REMOTE:
+        ip("route", "add", "local", address, "dev", "lo")
+    # A successful bind then says nothing about whose address it is.
+    Path("/proc/sys/net/ipv4/ip_nonlocal_bind").write_text("1")
     failed = []
     for name in sys.argv[1:] or CASES:
         with ExitStack() as stack:
