@@ -2,6 +2,8 @@
 virtual Ethernet devices have TUN devices, whose packets are carried here. It ends with any host.
 
 A packet goes to the host with its IPv4 address. Any other packet goes to the first host, or from it to the second.
+
+With RECORD=FILE each packet is also written to that file, for wire.py.
 """
 
 import ctypes
@@ -39,12 +41,14 @@ def main():
     hosts = zip(sys.argv[1::2], sys.argv[2::2], strict=True)
     ends = {socket.inet_aton(ip): end_of_cable(pid, ip) for pid, ip in hosts}
     first, second, *_ = ends.values()
-    with selectors.DefaultSelector() as selector:
+    record = os.environ.get("RECORD") or os.devnull
+    with selectors.DefaultSelector() as selector, open(record, "wb", buffering=0) as copies:
         for end in ends.values():
             selector.register(end, selectors.EVENT_READ)
         while True:
             for key, _ in selector.select():
                 packet = os.read(key.fd, PACKET)
+                copies.write(struct.pack("!I", len(packet)) + packet)
                 other = second if key.fd == first else first
                 os.write(ends.get(packet[DESTINATION], other), packet)
 

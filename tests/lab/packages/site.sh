@@ -112,7 +112,7 @@ boot_site() {
     add_host "$cache/mail-bookworm" 10.2.0.11 && backend1=$another
     add_host "$cache/mail-trixie" 10.2.0.12 && backend2=$another
     # shellcheck disable=SC2086 # a list of words
-    lay_cable $cable
+    RECORD=$work/wire lay_cable $cable
     for machine in $proxy1 $proxy2 $proxy3 $mta $balancer $monitor $client $backend1 $backend2; do
         for network in 10.0.0.0/8 192.0.2.0/24; do
             wait_for "a cable" nsenter -t "$machine" -n ip route replace "$network" dev cable 2> /dev/null

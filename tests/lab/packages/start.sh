@@ -410,6 +410,15 @@ production_page() {
     holds_many_sessions 10.2.0.12 10.2.0.11
 }
 
+# No mail, password or user name of any page has crossed the network in clear text, but from the MTA.
+wire_is_private() {
+    must python3 -B "$here/wire.py" "$work/wire" 10.3.0.2 "first mail" secret long-random-password \
+        ann@example.org health@example.org > "$work/ports"
+    for port in 24 143 993 9090 9092; do
+        must grep -qw "$port" "$work/ports"
+    done
+}
+
 # In a process of its own.
 test_start() {
     release=start work=
@@ -423,6 +432,7 @@ test_start() {
     three_proxies_page
     forget_three_proxies
     production_page
+    wire_is_private
     halt
     say "docs/start in $(($(date +%s) - since)) s"
 }
