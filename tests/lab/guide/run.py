@@ -68,6 +68,7 @@ STAGES: dict[str, Callable[[Tier], None]] = {
     "dovecot-2.4": dovecot_24,
     "own-imap": own_imap,
     "own-listeners": own_listeners,
+    "closed-ring": steps.close_ring,
     "first-back": first_back,
     "all-back": all_back,
 }

@@ -2,6 +2,7 @@
 
 import json
 import re
+import secrets
 import tomllib
 
 from clients import MTA
@@ -28,6 +29,8 @@ IMPORT_PROXY = block("docs/migrate/dovecot-proxy.md", "", "config import")
 RESTART_BOTH = block("docs/migrate/dovecot-proxy.md", "", "restart homing")
 ONLY_AUTH = block("docs/migrate/dovecot-proxy.md", "dovecot-2.3", "protocols =")
 IMPORTED = "/etc/homing/imported.toml"
+RING_SECRET = "/etc/homing/ring-secret"
+PLAIN_RING = "director_ring_tls_required = false\n"
 
 
 def run_import(host: Proxy, commands: str) -> list[str]:
@@ -138,9 +141,30 @@ def end_login_processes(tier: Tier, host: Proxy) -> None:
     restart_both(tier, host)
 
 
+def close_ring(tier: Tier) -> None:
+    """The steps of docs/guides/ring.md."""
+
+    def has_tls(host: Proxy) -> bool:
+        connections = [row["tls"] for row in json.loads(host.run("homing ring status --json"))]
+        return True in connections and False not in connections
+
+    secret = secrets.token_hex(32)
+    for host in tier.proxies:
+        settings = read_settings(host, HOMING)
+        host.run(f"install -m 600 -o {settings['user']} /dev/null {RING_SECRET}; echo {secret} > {RING_SECRET}")
+        write_settings(host, settings | {"director_ring_secret_file": RING_SECRET})
+    for host in tier.proxies:
+        host.run("homing upgrade")
+        put_back(tier, host)
+    wait_until("all connections of the ring have TLS", lambda: all(map(has_tls, tier.proxies)))
+    for host in tier.proxies:
+        host.edit(HOMING, PLAIN_RING, "")
+        host.run("homing reload")
+
+
 def restart_poolmon(tier: Tier) -> None:
     for host in tier.proxies:
-        host.write(HOMING, ONLY_REPORT + host.path(HOMING).read_text())
+        host.write(HOMING, ONLY_REPORT + PLAIN_RING + host.path(HOMING).read_text().replace(PLAIN_RING, ""))
         host.run("homing reload")
     tier.proxies[0].run(START_POOLMON)
 
