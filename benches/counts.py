@@ -22,14 +22,18 @@ import pathlib
 import re
 import shutil
 import signal
+import ssl
 import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import Callable, Iterator
 
+import backend_trust
 import figures
 import lockstep
 import proxy_rig
+from backend_trust import Trust
 from lockstep import Backend, LoadError, LoginProcess, MailClient, Pause, Thread
 from proxy_rig import Running
 
@@ -167,18 +171,23 @@ class Job:
     program: pathlib.Path
     tool: Tool
     number: int
+    # `None`: the backend has no TLS.
+    trust: Trust | None = None
 
 
 @contextlib.contextmanager
-def started(job: Job) -> Iterator[tuple[Running, Backend]]:
-    more = 'user = "nobody"\n' if os.geteuid() == 0 else ""
+def started(job: Job, tls: ssl.SSLContext | None = None, more: str = "",
+            pins: str = "") -> Iterator[tuple[Running, Backend]]:
+    if os.geteuid() == 0:
+        more += 'user = "nobody"\n'
     if not job.tool.allows_sandbox:
         more += "sandbox = false\n"
-    backend = Backend(proxy_rig.BACKENDS[0])
+    backend = Backend(proxy_rig.BACKENDS[0], tls)
     text = CONFIG.format(backend=proxy_rig.BACKENDS[0], port=backend.port, driver=job.tool.driver, more=more,
                          plain_port=PLAIN_PORT, tls_port=TLS_PORT)
     target = proxy_rig.homing(job.program)
-    target = dataclasses.replace(target, text=text, command=[*job.tool.wrapper, *target.command],
+    pinning = ["sh", "-ec", 'echo "$0" > {dir}/homing.pins; exec "$@"', pins] if pins else []
+    target = dataclasses.replace(target, text=text, command=[*pinning, *job.tool.wrapper, *target.command],
                                  cpus=",".join(map(str, os.sched_getaffinity(0))), ports=(PLAIN_PORT, TLS_PORT))
     with Running(target, job.number, f"{proxy_rig.NET}.4") as proxy:
         try:
@@ -272,6 +281,17 @@ def count_operations(job: Job, totals: Callable[[Running, Thread], Totals]) -> C
     return {(row, column): count for row, columns in rows.items() for column, count in columns.items()}
 
 
+def count_backend_tls(job: Job, trust: Trust) -> Counts:
+    """The instructions of a plain client's login at a backend with TLS."""
+    with tempfile.TemporaryDirectory() as folder:
+        prepared = backend_trust.prepare(trust, proxy_rig.BACKENDS[0], pathlib.Path(folder))
+        with started(job, *prepared) as (proxy, backend):
+            meter = Meter(proxy, MAIL_THREAD, instructions)
+            connect = connector(proxy, backend, False, meter.pause)
+            counts = meter.count(functools.partial(log_in_and_hang_up, connect), LOGINS)
+    return {(f"login, {trust.row}", INSTRUCTIONS): counts[INSTRUCTIONS]}
+
+
 def anonymous_memory(pid: int) -> int:
     """Bytes. Pages of files are left out: their share depends on who else runs the program."""
     rollup = pathlib.Path(f"/proc/{pid}/smaps_rollup").read_text()
@@ -294,6 +314,8 @@ def idle_session(job: Job, has_tls: bool) -> float:
 
 
 def run(job: Job) -> Counts:
+    if job.trust:
+        return count_backend_tls(job, job.trust)
     if job.tool.totals:
         return count_operations(job, job.tool.totals)
     return {("idle session", BYTES): idle_session(job, False), ("idle session, TLS", BYTES): idle_session(job, True)}
@@ -301,9 +323,11 @@ def run(job: Job) -> Counts:
 
 def measure(programs: list[pathlib.Path], tools: list[Tool]) -> list[Counts]:
     """The counts of each program. All jobs run at once, since they mostly wait."""
-    with concurrent.futures.ProcessPoolExecutor(len(programs) * len(tools)) as pool:
-        futures = [[pool.submit(run, Job(program, tool, index * len(tools) + number))
-                    for number, tool in enumerate(tools)] for index, program in enumerate(programs)]
+    parts: list[tuple[Tool, Trust | None]] = [(tool, None) for tool in tools]
+    parts += [(tool, trust) for tool in tools if tool.totals is instructions for trust in backend_trust.ALL]
+    with concurrent.futures.ProcessPoolExecutor(len(programs) * len(parts)) as pool:
+        futures = [[pool.submit(run, Job(program, tool, index * len(parts) + number, trust))
+                    for number, (tool, trust) in enumerate(parts)] for index, program in enumerate(programs)]
         return [dict(collections.ChainMap(*(future.result() for future in own))) for own in futures]
 
 
@@ -340,6 +364,8 @@ def record(counts: Counts, program: pathlib.Path) -> None:
          "full handshake of TLS 1.3 with the client, with P-256 for the group and the certificate. An exchange is a "
          "command of 30 bytes and an answer of 200. A lookup is a login process's request to auth, and the reply. "
          "A wrong password comes from a new address, while the list of failed logins is full."),
+        ("In the rows of backend TLS the client is plain. The backend has implicit TLS 1.3, and a certificate of P-256 "
+         "directly from a root CA. It gives a session ticket only in the row that resumes."),
         ("Callgrind counts the instructions in user space, and the atomic operations among them. Those cost more "
          "with each core that shares their memory. It runs with epoll and without the sandbox, so the io_uring "
          "driver's own code is not in them. strace counts the system calls, and the operations that are submitted to "

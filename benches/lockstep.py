@@ -86,7 +86,9 @@ def receive(peer: socket.socket) -> bytes:
 class Backend:
     """An IMAP server that accepts every password but `wrong-…`. It works only while a client waits for Homing."""
 
-    def __init__(self, address: str) -> None:
+    def __init__(self, address: str, tls: ssl.SSLContext | None = None) -> None:
+        """With `tls` each connection begins with a handshake."""
+        self.tls = tls
         self.listener = socket.create_server((address, 0))
         self.port: int = self.listener.getsockname()[1]
         self.selector = selectors.DefaultSelector()
@@ -125,14 +127,18 @@ class Backend:
         if ready is self.listener:
             peer, _ = self.listener.accept()
             peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            self.selector.register(peer, selectors.EVENT_READ)
-            self.unread[peer] = b""
-            peer.sendall(GREETING)
+            peer.settimeout(TIMEOUT)
+            # One of Homing's checks may have given up while it waited here.
+            with contextlib.suppress(ssl.SSLError, ConnectionError):
+                peer = self.tls.wrap_socket(peer, server_side=True) if self.tls else peer
+                peer.sendall(GREETING)
+                self.selector.register(peer, selectors.EVENT_READ)
+                self.unread[peer] = b""
             return
         try:
             *lines, self.unread[ready] = (self.unread[ready] + receive(ready)).split(b"\r\n")
             ready.sendall(b"".join(self.answer(ready, line) for line in lines))
-        except (LoadError, ConnectionError):
+        except (LoadError, ConnectionError, ssl.SSLError):
             self.selector.unregister(ready)
             self.sessions.discard(ready)
             del self.unread[ready]
