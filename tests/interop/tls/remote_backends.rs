@@ -283,17 +283,13 @@ fn a_reinstalled_backend_returns_only_with_a_pin_and_one_with_its_key_at_once() 
 }
 
 #[test]
-fn a_new_entry_or_srv_target_joins_only_when_it_is_trusted() {
+fn a_new_srv_target_joins_only_when_it_is_trusted() {
     const SERVICE: &str = "_imap._tcp.dovecot.test";
-    let network = Network::start(4);
-    let _backends = [1, 2, 3].map(|host| backend(&network, host, Some(self_signed().0)));
-    let site = with_quick_check(site(&network, &format!("srv:{SERVICE}")));
+    let network = Network::start(3);
+    let _backends = [1, 2].map(|host| backend(&network, host, Some(self_signed().0)));
+    let site = site(&network, &format!("srv:{SERVICE}"));
     let state = format!("{:?}", site.path("state"));
-    let site = site
-        .set("backend_auto_add", "true")
-        .set("state_path", &state)
-        .set("director_servers", "'127.0.0.1'")
-        .listen("ring", "127.0.0.1:9090".parse().unwrap(), "");
+    let site = site.set("state_path", &state);
     let with_target = |zone: Zone, host: usize| {
         let name = format!("imap-{host}.dovecot.test");
         let ip: IpAddr = address(host).parse().unwrap();
@@ -310,25 +306,16 @@ fn a_new_entry_or_srv_target_joins_only_when_it_is_trusted() {
     homing.terminate();
 
     dns.serve(&with_target(with_target(Zone::default(), 1), 2));
-    let backends = format!("'srv:{SERVICE} 10.77.0.4'");
-    homing.site.change("director_mail_servers", &backends);
     homing.start_again_with(start(&homing.site, &dns));
-    let new = ["imap-2.dovecot.test", "10.77.0.4"];
-    for said in [
-        "imap-2.dovecot.test is not added yet",
-        "backends, and is not added yet",
-    ] {
-        assert!(homing.wait_log(said).contains("homing backend trust"));
-    }
-    assert!(!new.iter().any(|backend| is_up(&homing.site, backend)));
+    let said = homing.wait_log("imap-2.dovecot.test is not added yet");
+    assert!(said.contains("homing backend trust"), "{said}");
+    assert!(!is_up(&homing.site, "imap-2.dovecot.test"));
 
     let mut trust = Command::new(PROGRAM);
     trust.args(["backend", "trust", "--yes", "--config"]);
     let (status, said, _) = run(dns.resolving(trust.arg(homing.site.config())));
-    assert_ends((status, said), 0, &["3 keys pinned"]);
-    wait_until("both", || {
-        new.iter().all(|backend| is_up(&homing.site, backend))
-    });
+    assert_ends((status, said), 0, &["2 keys pinned"]);
+    wait_until("the target", || is_up(&homing.site, "imap-2.dovecot.test"));
 }
 
 #[test]

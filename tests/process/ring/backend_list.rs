@@ -1,5 +1,6 @@
 //! The proxies of a ring restart one by one with another list of backends.
 
+use crate::process::tls::backend_verification::Authority;
 use homing_kit::imap_backend::{Backend, OFFER};
 use homing_kit::standalone::wait_until;
 use homing_kit::tier::{IMAP_BACKEND_PORT, Tier};
@@ -64,6 +65,26 @@ fn a_new_backend_joins_when_it_passes_and_a_removed_one_stays_out() {
     wait_until("backend 3 has joined", || is_in_ring(&tier, 3));
     assert!(!is_in_ring(&tier, 2));
     assert!(is_in_ring(&tier, 1));
+}
+
+#[test]
+fn a_new_backend_joins_only_when_it_is_trusted() {
+    let mut tier = tier(true);
+    let address = (tier.backend_ip(2), IMAP_BACKEND_PORT);
+    let unknown_issuer = Authority::new().server("backend");
+    tier.backends
+        .push(Backend::with_tls(address.into(), unknown_issuer));
+    // At this machine only a named CA makes certificates count.
+    let site = &mut tier.proxies[1].site;
+    std::fs::write(site.path("ca.pem"), Authority::new().pem()).unwrap();
+    site.change("ssl_client_ca_file", &format!("{:?}", site.path("ca.pem")));
+    restart(&mut tier, 1, &[0, 2]);
+    wait_until("the cause is logged", || {
+        let log = tier.proxies[1].log();
+        let mut lines = log.lines().filter(|it| it.contains("is not added yet"));
+        lines.any(|it| it.contains("homing backend trust"))
+    });
+    assert!(!is_in_ring(&tier, 2));
 }
 
 #[test]
