@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
 """`make bench-sessions`: what 1,000,000 idle sessions cost, beside 100,000.
 
-    benches/sessions.py [--rounds 20] [--sessions 1000000] [--only memory|requests] [--handshake full]
+    benches/sessions.py [--rounds 20] [--sessions 1000000] [--only domain|memory|requests] [--handshake full]
 
 The program is Homing with clients and backends in memory (benches/in_memory). Operators' requests take the real way.
-The part `requests` times them; the part `memory` measures the process with sessions that have TLS.
+The part `requests` times them; the part `memory` measures the process with sessions that have TLS. The part
+`domain` compares a hash by domain with one by user, for a tenth of the sessions.
 A run with the usual sizes writes its sections of benches/results.md; any other is only printed. Needs 2 GB of memory.
 """
 
@@ -27,16 +28,17 @@ import proxy_rig
 PROGRAM = proxy_rig.RELEASE / "examples/homing_in_memory"
 HEADING = "## A million sessions"
 MEMORY_HEADING = "## Memory of a million sessions"
+DOMAIN_HEADING = "## One large domain"
 # Bytes of the whole process for each of a million sessions with TLS.
 MEMORY_LIMIT = 1100
 HANDSHAKES = {"resumed": "a resumed TLS 1.2 handshake", "full": "a full TLS 1.3 handshake"}
 BACKENDS = [f"{proxy_rig.NET}.3.{number}" for number in range(1, 101)]
 CONFIG = """
+{settings}
 director_mail_servers = "{backends}"
 cores = 1
 kick_service = "none"
 director_user_kick_delay = "0 s"
-mail_unlimited_networks = "127.0.0.0/8"
 
 [[listener]]
 type = "imap"
@@ -52,6 +54,9 @@ mode = "0600"
 type = "admin"
 path = "{folder}/admin"
 """
+UNLIMITED = 'mail_unlimited_networks = "127.0.0.0/8"'
+TEMPLATES = ("%Lu", "%Ld")
+DOMAIN_ROUNDS = 6
 # A new session has timers for its first ten seconds.
 SETTLE_SECONDS = 15
 IDLE_SECONDS = 3
@@ -119,6 +124,10 @@ class Proxy:
         self.kicked += 1
         self.ask(f"/api/v1/users/user{self.kicked}@example.org/kick", "POST")
 
+    def suspend(self, count: int) -> None:
+        for number in range(count):
+            self.ask(f"/api/v1/suspensions/former{number}@example.org", "PUT")
+
     def flush(self) -> float:
         """Takes the next backend down and moves its users. Returns microseconds of CPU time for each session."""
         backend = BACKENDS[self.flushed]
@@ -135,13 +144,14 @@ class Proxy:
 
 
 @contextlib.contextmanager
-def filled(program: pathlib.Path, sessions: int, number: int, handshake: str = "") -> Iterator[Proxy]:
+def filled(program: pathlib.Path, sessions: int, number: int, handshake: str = "",
+           settings: str = UNLIMITED) -> Iterator[Proxy]:
     """`handshake`: that of the clients, if they have TLS."""
     with tempfile.TemporaryDirectory(prefix="bench-") as name:
         folder = pathlib.Path(name)
         folder.chmod(0o755)
         config = CONFIG.format(backends=" ".join(BACKENDS), address=f"{proxy_rig.NET}.1.{number}", folder=folder,
-                               ssl=json.dumps(bool(handshake)))
+                               ssl=json.dumps(bool(handshake)), settings=settings)
         (folder / "homing.toml").write_text(config)
         command = [str(program), "run", "--config", str(folder / "homing.toml")]
         environment = {"SESSIONS": str(sessions), "HOMING_ADMIN_SOCKET": "", "STATE_DIRECTORY": ""}
@@ -236,6 +246,51 @@ def memory(program: pathlib.Path, sessions: int, handshake: str) -> str:
     return figures.table(["memory", *(f"{it:,}" for it in counts), "each further one", "at most", "reached"], [row])
 
 
+def in_domain(program: pathlib.Path, sessions: int, settings: str) -> tuple[float, float]:
+    """Returns the CPU time of a login in microseconds, and of an idle second in milliseconds."""
+    with filled(program, sessions, 1, settings=settings) as proxy:
+        pid = proxy.process.pid
+        logins = proxy_rig.cpu(pid)
+        if (kept := json.loads(proxy.ask("/api/v1/suspensions?limit=1"))["total"]) != sessions // 10:
+            sys.exit(f"{kept} of {sessions // 10} suspensions are in force")
+        time.sleep(SETTLE_SECONDS)
+        began, before = time.monotonic(), proxy_rig.cpu(pid)
+        time.sleep(2 * IDLE_SECONDS)
+        return logins / sessions * 1e6, (proxy_rig.cpu(pid) - before) / (time.monotonic() - began) * 1000
+
+
+def domain(program: pathlib.Path, sessions: int, rounds: int) -> str:
+    """The suspensions are in the saved state, so they are in force before the first login."""
+    found: dict[str, list[tuple[float, float]]] = {template: [] for template in TEMPLATES}
+    with tempfile.TemporaryDirectory(prefix="bench-") as folder:
+        pathlib.Path(folder).chmod(0o777)
+        settings = {template: f'director_username_hash = "{template}"\nstate_path = "{folder}/{template[1:]}"'
+                    for template in TEMPLATES}
+        for lines in settings.values():
+            with filled(program, 0, 1, settings=lines) as proxy:
+                proxy.suspend(sessions // 10)
+                proxy.process.terminate()
+                proxy.process.wait(LIMIT_SECONDS)
+        for number in range(rounds):
+            for template in TEMPLATES[::-1] if number % 2 else TEMPLATES:
+                found[template].append(in_domain(program, sessions, settings[template]))
+    rows = []
+    for column, (title, form) in enumerate([("a login", "{:.1f} µs"), ("an idle second", "{:.1f} ms")]):
+        by_user, by_domain = ([it[column] for it in found[template]] for template in TEMPLATES)
+        ratios = figures.ratios(by_domain, by_user)
+        rows.append([title, figures.spread(by_user, form), figures.spread(by_domain, form), figures.spread(ratios),
+                     "2", verdict(statistics.median(ratios) <= 2)])
+    return figures.table(["CPU time", *(f"`{it}`" for it in TEMPLATES), "ratio", "at most", "reached"], rows)
+
+
+def write_domain(text: str, sessions: int) -> None:
+    proxy_rig.write(DOMAIN_HEADING, [
+        (f"Written by `{proxy_rig.command()}`, {DOMAIN_ROUNDS} rounds in turns. One domain has {sessions:,} users "
+         f"with a session each, and {sessions // 10:,} suspended users. All log in from one address, under the limit "
+         "for a user's sessions. Clients and backends are in memory. A login's share includes the start."),
+    ], text, PROGRAM)
+
+
 def write_requests(text: str, rounds: int) -> None:
     proxy_rig.write(HEADING, [
         (f"Written by `make bench-sessions`, {rounds} rounds in turns, and {FLUSHES} for the flush. Two "
@@ -262,20 +317,24 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rounds", type=int, default=20)
     parser.add_argument("--sessions", type=int, default=1_000_000)
-    parser.add_argument("--only", choices=["memory", "requests"])
+    parser.add_argument("--only", choices=["domain", "memory", "requests"])
     parser.add_argument("--handshake", choices=HANDSHAKES, default="resumed", help="of the clients in the part memory")
     parser.add_argument("--program", type=pathlib.Path, default=PROGRAM)
     options = parser.parse_args()
     if options.rounds < 1 or options.sessions < 1000 * (1 if options.only == "memory" else options.rounds):
         parser.error("--rounds must be at least 1, and each round needs 1,000 --sessions")
     writes = all(getattr(options, name) == parser.get_default(name) for name in ("sessions", "program"))
-    if options.only != "memory":
+    if options.only in (None, "domain"):
+        print(text := domain(options.program, options.sessions // 10, min(options.rounds, DOMAIN_ROUNDS)))
+        if writes:
+            write_domain(text, options.sessions // 10)
+    if options.only in (None, "requests"):
         with (filled(options.program, options.sessions // 10, 1) as few,
               filled(options.program, options.sessions, 2) as many):
             print(text := measure([few, many], options.rounds))
         if writes:
             write_requests(text, options.rounds)
-    if options.only != "requests":
+    if options.only in (None, "memory"):
         print(text := memory(options.program, options.sessions, options.handshake))
         if writes:
             write_memory(text, options.handshake)
