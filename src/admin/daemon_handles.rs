@@ -163,7 +163,6 @@ impl DaemonHandles {
             failures: self.user_table.failures.lock().recent(now.mono),
             waiting: self.mail.waiting_logins.all(),
             state_fault: self.state_disk.fault(now.mono),
-            spellings: self.mail.spellings(now.mono),
             homes: HomesFacts::of(
                 &snapshot,
                 self.user_map.outage(),

@@ -57,6 +57,10 @@ pub struct RingReport {
     /// The mailboxes of another name that the auth service has chosen for the named user. Absent if none is known.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub mailboxes: BTreeSet<String>,
+    /// Some other names that have sessions and the named user's hash, as with a hash without the domain. Absent if none
+    /// has, or if a whole domain has one hash.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub other_names: BTreeSet<String>,
     /// The time of the named user's last successful login, with the list of failures. Absent if none is remembered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_login: Option<u64>,
@@ -196,6 +200,7 @@ impl RingReport {
             unanswered: Vec::new(),
             serves_dovecot: false,
             mailboxes: BTreeSet::new(),
+            other_names: BTreeSet::new(),
             last_login: None,
             failures_since: None,
             fixed: Vec::new(),
@@ -347,6 +352,7 @@ impl Answers {
             all.failures.extend(report.failures);
             all.deliveries.extend(report.deliveries);
             all.mailboxes.extend(report.mailboxes);
+            all.other_names.extend(report.other_names);
             all.serves_dovecot |= report.serves_dovecot;
             all.last_login = all.last_login.max(report.last_login);
             all.failures_since = all.failures_since.max(report.failures_since);

@@ -11,20 +11,15 @@ use super::print::counted;
 use super::{ConfigArgs, SERVICE_CONFIG, capacity, check_coverage};
 use homing_cluster::user_map::renamed_mailboxes;
 use homing_core::renamed::FormerRecord;
-use homing_core::user_hash::Template;
 use homing_daemon::preflight::Exit;
 use homing_daemon::start::direct::AS_ROOT;
 use homing_daemon::start::faults::{self, Fault, Subject};
 use homing_daemon::start::{refuse, ring};
 use homing_daemon::upgrade::steps::missing_steps;
-use homing_mail::routed::RoutedProtocol;
 use homing_os::privileges::{self, Account};
-use homing_settings::mail::{asks_dovecot, serves_mail};
+use homing_settings::mail::serves_mail;
 use homing_settings::network::SystemNetwork;
-use homing_settings::{self as settings, Config, Listener, Loaded, Problem, Sockets};
-
-const NO_DECISION_ON_DOMAINS: &str = "deliveries to ann@example.org and logins of ann get different backends. Set \
-    auth_default_domain if users log in without a domain, or else distinct_domainless_names = true";
+use homing_settings::{self as settings, Config, Loaded, Problem, Sockets};
 
 /// Far more than one host can serve.
 const MAX_CLIENTS: u64 = 100_000_000;
@@ -135,9 +130,6 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
         reads_certificates: true,
     });
     warnings.iter().for_each(|it| warn(it));
-    if lacks_decision_on_domains(&settings) {
-        warn(NO_DECISION_ON_DOMAINS);
-    }
     if found.is_empty()
         && let Some(who) = &who
         && let Some(warning) = faults::state_folder_warning(&settings, who)
@@ -186,22 +178,6 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
 fn is_staged(file: &Path, who: &Account) -> bool {
     let of_service = Path::new(SERVICE_CONFIG).canonicalize();
     file.canonicalize().ok() != of_service.ok() && faults::is_in_private_folder(file, who)
-}
-
-/// Whether deliveries to `ann@example.org` and logins of `ann` would get different backends, and the file does not say
-/// that this is right. Dovecot's auth makes one name of both by itself.
-fn lacks_decision_on_domains(settings: &Config) -> bool {
-    let is_lmtp = |listener: &Listener| listener.kind.name() == RoutedProtocol::Lmtp.name();
-    let hashes_domain =
-        Template::parse(&settings.director_username_hash, &|_| None).is_ok_and(|template| {
-            template.hash(b"ann", &mut Vec::new())
-                != template.hash(b"ann@example.org", &mut Vec::new())
-        });
-    settings.listeners.iter().any(is_lmtp)
-        && hashes_domain
-        && settings.auth_default_domain.is_empty()
-        && !settings.distinct_domainless_names
-        && !asks_dovecot(settings)
 }
 
 /// The last lines for a valid configuration.

@@ -1,4 +1,4 @@
-//! What the ring knows of the user maps of its proxies (docs/guides/local-disks.md, while maps differ).
+//! What the ring knows of the user maps and the aliases of its proxies (docs/guides/local-disks.md, while maps differ).
 
 use std::fmt;
 
@@ -10,6 +10,8 @@ use homing_wire::ring::MemberId;
 
 /// The digest of a proxy that places users and has no `user_map`.
 pub const NO_MAP: u64 = 0;
+/// The digest of a proxy that serves mail clients and has no aliases.
+pub const NO_ALIASES: u64 = 0;
 
 /// Why a map that requires home records serves nobody.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -45,6 +47,8 @@ pub struct HomesState {
     pub maps: MapAgreement,
     /// The digest that this proxy had then. `maps` says nothing of a map with another one.
     pub digest: u64,
+    /// Whether all proxies have the same aliases.
+    pub aliases: AliasAgreement,
     /// Why homes cannot change, and no tag can fail over.
     pub unsupported: Option<Unsupported>,
     /// This proxy has a map, and may lack home records that others have. Logins wait.
@@ -92,6 +96,22 @@ pub enum MapAgreement {
     Unknown,
     /// This proxy has another map.
     Differ(MemberId),
+}
+
+/// Whether all proxies that can be reached have the same aliases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AliasAgreement {
+    /// All had this digest at the last comparison. A proxy with another one has changed since.
+    On(u64),
+    /// Some proxy has other aliases than this one.
+    Differ,
+}
+
+/// Proxies without aliases compare nothing, until one with aliases does.
+impl Default for AliasAgreement {
+    fn default() -> AliasAgreement {
+        AliasAgreement::On(NO_ALIASES)
+    }
 }
 
 /// Why a ring cannot change homes, suspend users or switch tags.
@@ -143,6 +163,8 @@ pub struct LocalHomes {
     pub is_used: bool,
     /// The map's digest, or [`NO_MAP`]. `None`: this proxy places no users, as a witness.
     pub digest: Option<u64>,
+    /// The digest of the aliases, or [`NO_ALIASES`]. `None`: this proxy serves no mail clients.
+    pub aliases: Option<u64>,
     /// Records survive a restart.
     pub has_state_path: bool,
     /// Counts how often an operator has confirmed the map in force. That ends an [`OpenDispute`].
@@ -154,6 +176,12 @@ impl LocalHomes {
     pub fn has_map(&self) -> bool {
         self.digest.is_some_and(|digest| digest != NO_MAP)
     }
+
+    /// Whether all proxies are known to have this proxy's aliases, or it needs none.
+    pub(crate) fn has_common_aliases(&self, state: &HomesState) -> bool {
+        self.aliases
+            .is_none_or(|digest| state.aliases == AliasAgreement::On(digest))
+    }
 }
 
 /// The ring's answer to a [`homing_wire::ring::HomeQuestion`].
@@ -161,7 +189,7 @@ impl LocalHomes {
 pub enum HomeVerdict {
     /// No proxy disputes the tag, and none has a session of the user at another one.
     Clear,
-    /// The map of a proxy gives the user another home.
+    /// The map of a proxy gives the user another home, or its aliases give the name another mailbox.
     Disputed,
     /// Sessions are still ending, or the line was lost.
     AskAgain,

@@ -66,6 +66,10 @@ impl Context {
             let mailbox = cut_master_user(found.name()?, self.snapshot.master_user_separator);
             let (waker, key) = (Arc::clone(&self.waker), wake_key(question));
             let wake = Arc::new(move || waker(key));
+            if let Some(line) = self.user_table.homes.bare_domain(mailbox) {
+                tracing::warn!("{line}");
+            }
+            let mailbox = homing_mail::name::MailboxName::normalised(mailbox);
             let search = HomeSearch::new(mailbox, question.hash, &question.tag, wake);
             *home = Home::Searching(Box::new(search));
         }

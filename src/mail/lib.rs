@@ -31,6 +31,7 @@
 //! | [`wrong_password`] | a login that must fail, which shows whether passwords are checked |
 //! | [`name`] | the name by which a mailbox is placed |
 //! | [`user_map`] | the homes of users: a map file, and the socketmap protocol |
+//! | [`export`] | the lines of the user map and of the alias file |
 //! | [`hello`] | which versions of TLS a client knows |
 //! | [`unnamed_proxy`] | a load balancer that hides all clients |
 //! | [`login_slots`] | who has to go when there are too many connections before their login |
@@ -54,6 +55,7 @@ mod denial;
 pub mod dialogue;
 pub mod doveadm;
 pub mod dovecot;
+pub mod export;
 pub mod features;
 mod forwarded;
 pub mod front;

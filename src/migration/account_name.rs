@@ -186,7 +186,7 @@ impl<'a> AccountSearch<'a> {
         let listed = (self.source.doveadm()).and_then(|mut session| session.list_users());
         let listed = listed.unwrap_or_default().into_iter().map(Vec::from);
         let mailbox = self.source.mailbox.as_bytes();
-        let spellings = Vec::from_iter(listed.filter(|name| self.rules.mailbox(name) == mailbox));
+        let spellings = Vec::from_iter(listed.filter(|name| *self.rules.mailbox(name) == *mailbox));
         if spellings.is_empty() {
             return Err(self.doubt("the backend keeps capitals, and does not list the user"));
         }

@@ -12,7 +12,6 @@ use homing_mail::routed::RoutedProtocol;
 use homing_settings::SharedConfig;
 use homing_wire::identity::BackendId;
 use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
-use homing_wire::traffic::NameSpellings;
 use homing_wire::upgrade_state::{Leave, RawSection, SectionWriter, Stage, Transfer};
 
 use homing_core::UserHash;
@@ -177,12 +176,6 @@ impl MailProxy {
         let index = &self.registry.sessions;
         self.host_limits
             .usage(self.counts.connections(), index, &self.config.load())
-    }
-
-    /// Examples of mailboxes in use with and without a domain, where that can split a user.
-    pub fn spellings(&self, now: Mono) -> NameSpellings {
-        let index = &self.registry.sessions;
-        self.traffic.spellings(index, &self.config.load(), now)
     }
 
     /// Writes the metrics of the mail proxy. The cost does not depend on the number of sessions.

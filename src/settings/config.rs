@@ -83,6 +83,7 @@ declare_settings! {
         placement_rule(RuleScope::Placing, hash_meaning);
 
     /// User names are cut before this character for the choice of a backend. Must be the same on all proxies.
+    /// Without this line the proxy's own listeners cut at *, and lookups cut nothing.
     /// Dovecot's directors of 2.3.19 and older call it master_user_separator.
     /// Drain all proxies to change it: see docs/operate/upgrades.md.
     auth_master_user_separator: Option<u8> = "" by resolve, Restart,
@@ -421,8 +422,8 @@ declare_settings! {
     auth_default_domain: String = "", Live,
         placement_rule(RuleScope::Mail, |config| meaning::of_domain(&config.auth_default_domain));
 
-    /// Names without a domain are other mailboxes than names with one, or all names have one. Homing then does not warn
-    /// that ann and ann@example.org get different backends.
+    /// Names without a domain are other mailboxes than names with one. Without this, auth_default_domain or a
+    /// director_username_hash that omits the domain, the proxy refuses them where a tag has several backends.
     distinct_domainless_names: bool = "no", Live;
 
     /// Pairs of characters. The proxy replaces the first of each pair with the second when it chooses a backend.

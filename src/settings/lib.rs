@@ -413,6 +413,13 @@ impl Config {
         Template::parse(&self.director_username_hash, &environment)
     }
 
+    /// Whether `ann` may mean `ann@example.org`, and the two would get different backends by this `template`.
+    pub fn has_ambiguous_names(&self, template: &Template) -> bool {
+        self.auth_default_domain.is_empty()
+            && !self.distinct_domainless_names
+            && template.hashes_domain()
+    }
+
     /// Whether the proxies are known by name.
     pub fn has_named_proxies(&self) -> bool {
         !self.proxy_names.is_empty()

@@ -25,23 +25,26 @@ pub enum HomeFault {
     MapFailed,
     /// An operator has suspended the user.
     Suspended,
-    /// The proxies' maps give different tags.
+    /// The proxies' maps give different tags, or their aliases different mailboxes.
     Disputed,
     /// A proxy of the ring cannot take part in a change of homes.
     Unsupported,
     /// The answer of the map or of the other proxies has not come in time.
     TimedOut,
+    /// The name has no domain, and the settings do not say what that means.
+    NoDomain,
 }
 
 impl HomeFault {
     /// Every kind; each stands at its own number.
-    pub const ALL: [HomeFault; 6] = [
+    pub const ALL: [HomeFault; 7] = [
         HomeFault::NoHome,
         HomeFault::MapFailed,
         HomeFault::Suspended,
         HomeFault::Disputed,
         HomeFault::Unsupported,
         HomeFault::TimedOut,
+        HomeFault::NoDomain,
     ];
 
     /// The fault in one word, for JSON and metrics.
@@ -53,6 +56,7 @@ impl HomeFault {
             HomeFault::Disputed => "home_disputed",
             HomeFault::Unsupported => "home_unsupported",
             HomeFault::TimedOut => "home_timed_out",
+            HomeFault::NoDomain => "no_domain",
         }
     }
 
@@ -62,15 +66,19 @@ impl HomeFault {
             HomeFault::NoHome => "the user has no home in user_map",
             HomeFault::MapFailed => "user_map did not answer",
             HomeFault::Suspended => "the user is suspended",
-            HomeFault::Disputed => "the proxies' maps give the user different tags",
+            HomeFault::Disputed => "the proxies' maps or aliases differ for the user",
             HomeFault::Unsupported => "the ring cannot change the user's home",
             HomeFault::TimedOut => "the user's home was not confirmed in time",
+            HomeFault::NoDomain => "the name has no domain",
         }
     }
 
-    /// Whether the operator has wanted the refusal. The others are faults of the tier.
+    /// Whether the settings ask for the refusal. The others are faults of the tier.
     pub fn is_intended(self) -> bool {
-        matches!(self, HomeFault::NoHome | HomeFault::Suspended)
+        matches!(
+            self,
+            HomeFault::NoHome | HomeFault::Suspended | HomeFault::NoDomain
+        )
     }
 }
 

@@ -162,12 +162,3 @@ pub struct DeliveryRow {
     /// The session's id in the logs.
     pub session: String,
 }
-
-/// An example of each spelling of user names that has lately been in use.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NameSpellings {
-    /// A mailbox such as `ann`.
-    pub without_domain: Option<String>,
-    /// A mailbox such as `ann@example.org`.
-    pub with_domain: Option<String>,
-}

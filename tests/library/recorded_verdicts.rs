@@ -294,10 +294,6 @@ const OWN_STATES: &[OwnState] = &[
         let [path, error] = ["/var/lib/homing/state", "No space left on device"].map(str::to_owned);
         facts.state_fault = Some(StateFault { path, error });
     }),
-    ("two spellings", |facts| {
-        facts.spellings.without_domain = Some("ann".to_owned());
-        facts.spellings.with_domain = Some("ann@example.org".to_owned());
-    }),
     ("wrong password accepted", |facts| {
         facts.open_backends = vec!["10.2.0.11".to_owned()];
     }),

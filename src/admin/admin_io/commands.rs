@@ -79,8 +79,7 @@ impl AdminIo {
             }
             Command::MailTrust => Response::Trust(self.setup.daemon.mail.counts.trust_rows()),
             Command::Failures(user) => {
-                let hash = user.map(|user| self.setup.context().hash(&user));
-                Response::Failures(rows::failures(&self.setup.failures_of(hash)))
+                Response::Failures(rows::failures(&self.setup.failures_of(user.as_ref())))
             }
             Command::UserLookup {
                 user,
@@ -126,7 +125,13 @@ impl AdminIo {
             Command::DirectorList { tls: true } => ring::Message::ReportTls(ticket),
             Command::DrainList => ring::Message::Drains(ticket),
             Command::UserLookup { user, tag, .. } => {
-                ring::Message::Why(ticket, self.setup.context().hash(&user), tag.to_vec())
+                let failures = self.setup.failures_of(Some(&user));
+                let question = ring::WhyQuestion {
+                    hash: self.setup.context().hash(&user),
+                    tag: tag.to_vec(),
+                    failed_logins: failures.iter().map(|kept| kept.count).sum(),
+                };
+                ring::Message::Why(ticket, question)
             }
             command => {
                 let Some(request) = self.setup.context().ring_request(&command) else {
@@ -226,13 +231,10 @@ impl AdminIo {
     /// The response to a lookup, with what the ring knows of the user.
     pub(super) fn explain(
         &self,
-        hash: UserHash,
-        tag: &[u8],
+        user: &ring::WhyQuestion,
         known: Option<&Whereabouts>,
     ) -> Response {
-        let failures = self.setup.failures_of(Some(hash));
-        let failed = failures.iter().map(|kept| kept.count).sum();
-        let facts = rows::facts(hash, known, failed);
-        self.look_up(hash, tag, facts)
+        let facts = rows::facts(user.hash, known, user.failed_logins);
+        self.look_up(user.hash, &user.tag, facts)
     }
 }

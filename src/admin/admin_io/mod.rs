@@ -365,7 +365,7 @@ impl AdminIo {
                     Response::Directors(rows::proxies(&report, &view))
                 }
                 ring::Reply::Drains(drains) => Response::Drains(rows::drains(&drains)),
-                ring::Reply::Why(hash, tag, known) => self.explain(hash, &tag, known.as_ref()),
+                ring::Reply::Why(user, known) => self.explain(&user, known.as_ref()),
                 ring::Reply::Query(event) => {
                     self.query_event(*event);
                     continue;

@@ -39,7 +39,6 @@ pub(super) fn make(daemon: &DaemonHandles) -> ProxyReport {
         deliveries: mail
             .traffic
             .deliveries(&mail.registry.sessions, None, RECENT),
-        spellings: mail.spellings(clock::mono()),
         unreachable: unreachable
             .into_iter()
             .map(|(proxy, since)| (proxy.wire_form().to_string(), since.0))

@@ -121,9 +121,14 @@ fn sessions_report(setup: &Setup, request: &RingSessions, me: MemberId) -> RingR
 /// Adds what the rows of a report do not show.
 fn with_remarks(report: RingReport, setup: &Setup, user: Option<&str>) -> RingReport {
     let mailboxes = user.map(|name| other_names::mailboxes(&setup.daemon, name.as_bytes()));
+    let same_hash = user.and_then(|name| {
+        let snapshot = setup.daemon.user_table.snapshot();
+        other_names::of_same_hash(&setup.daemon, setup.mailbox(name).as_bytes(), &snapshot)
+    });
     RingReport {
         serves_dovecot: setup.daemon.user_table.config().load().serves_dovecot(),
         mailboxes: BTreeSet::from_iter(mailboxes.unwrap_or_default()),
+        other_names: BTreeSet::from_iter(same_hash.into_iter().flat_map(|same| same.names)),
         ..report
     }
 }
@@ -140,8 +145,8 @@ fn count_fixed(setup: &Setup, backend: Option<BackendId>) -> Vec<(BackendId, u64
 
 fn failures_report(setup: &Setup, request: &RingWhy, me: MemberId) -> RingReport {
     let user = request.user.as_deref().filter(|name| !name.is_empty());
-    let hash = user.map(|name| setup.context().hash(&User::Name(name.into())));
-    let failures = rows::failures(&setup.failures_of(hash));
+    let named = user.map(|name| User::Name(name.into()));
+    let failures = rows::failures(&setup.failures_of(named.as_ref()));
     let sessions = match user {
         Some(_) => oldest_sessions(setup, user, None, MAX_SESSIONS),
         None => Vec::new(),

@@ -6,11 +6,12 @@ use crate::DaemonHandles;
 use homing_api::documents::lossy;
 use homing_api::{Context, SessionCount, Uncounted, Whose};
 use homing_cluster::messages::ring::Replies;
+use homing_core::Via;
 use homing_core::failures::Kept;
 use homing_core::records::RecordKind;
 use homing_core::snapshot::Snapshot;
-use homing_core::{UserHash, Via};
 use homing_mail::name::hashed;
+use homing_wire::admin::User;
 use homing_wire::identity::BackendId;
 
 /// Reads the settings' backends again, which may wait for name servers. `None`: they are wrong now.
@@ -57,23 +58,37 @@ impl Setup {
         lossy(&rules.mailbox(typed.as_bytes()))
     }
 
-    /// The last failed logins of a user, or of all users.
-    pub(super) fn failures_of(&self, user: Option<UserHash>) -> Vec<Kept> {
+    /// The last failed logins of a user, or of all users. A name leaves out the others of a domain that shares its hash.
+    pub(super) fn failures_of(&self, user: Option<&User>) -> Vec<Kept> {
         let failures = &self.daemon.user_table.failures;
         let mut all: Vec<Kept> = failures.lock().last().cloned().collect();
-        if let Some(hash) = user {
-            let names = self.daemon.mail.registry.names();
-            let mut scratch = Vec::new();
-            all.retain(|kept| {
-                // A lookup reports the name as it is placed, so only the proxy's names need the rules.
-                let rules = names.as_ref().filter(|_| kept.failure.via == Via::Proxy);
-                let mut login_names = kept.failure.typed_name.iter().chain([&kept.failure.user]);
-                login_names.any(|name| {
-                    let name = hashed(rules, name.as_bytes());
-                    self.context.username_hash.hash(&name, &mut scratch) == hash
-                })
-            });
-        }
+        let Some(user) = user else {
+            return all;
+        };
+        let context = self.context();
+        let hash = context.hash(user);
+        let mailbox = match user {
+            User::Name(name) => Some(hashed(context.names.as_ref(), name)),
+            User::Hash(_) => None,
+        };
+        all.retain(|kept| {
+            // A lookup reports the name as it is placed, so only the proxy's names need the rules.
+            let rules = context
+                .names
+                .as_ref()
+                .filter(|_| kept.failure.via == Via::Proxy);
+            let mut login_names = kept.failure.typed_name.iter().chain([&kept.failure.user]);
+            login_names.any(|name| {
+                let name = hashed(rules, name.as_bytes());
+                context.username_hash.hash(&name, &mut Vec::new()) == hash
+                    && (mailbox.as_ref())
+                        .is_none_or(|own| local_part(own).eq_ignore_ascii_case(local_part(&name)))
+            })
+        });
         all
     }
+}
+
+fn local_part(name: &[u8]) -> &[u8] {
+    name.split(|&byte| byte == b'@').next().unwrap_or(name)
 }

@@ -142,8 +142,8 @@ fn part(
 }
 
 pub(super) async fn failures(call: Call) -> Answer {
-    let hash = call.args.query("user").map(|user| call.args.hash_of(user));
-    let question = Command::Failures(hash.map(User::Hash));
+    let user = call.args.query("user");
+    let question = Command::Failures(user.map(|name| User::Name(name.into())));
     let items = call.proxy().await?.rows(&question).await?;
     json(&doc::Failures { items })
 }

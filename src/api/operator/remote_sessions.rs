@@ -27,6 +27,8 @@ pub(super) struct SessionsBefore {
     pub remote: Option<RemoteSessions>,
     /// See [`RingReport::mailboxes`].
     pub mailboxes: BTreeSet<String>,
+    /// See [`RingReport::other_names`].
+    pub other_names: BTreeSet<String>,
 }
 
 impl SessionsBefore {
@@ -52,6 +54,7 @@ impl SessionsBefore {
         };
         Ok(SessionsBefore {
             mailboxes: std::mem::take(&mut report.mailboxes),
+            other_names: std::mem::take(&mut report.other_names),
             remote: RemoteSessions::of(proxy, question, report, is_to_end).await?,
         })
     }

@@ -222,6 +222,9 @@ pub struct Kicked {
     /// Absent if none is known.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub mailboxes: BTreeSet<String>,
+    /// Some other names of the same user hash whose sessions go on, at any proxy. Absent if there are none.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub other_names: BTreeSet<String>,
     /// Always empty: no kick takes a backend out of service.
     pub tags_without_backend: Vec<String>,
 }
@@ -275,6 +278,7 @@ impl Operation for KickUser {
             },
             ended,
             mailboxes: before.mailboxes,
+            other_names: before.other_names,
             tags_without_backend: Vec::new(),
         })
     }

@@ -10,7 +10,7 @@ use crate::http::documents::Whys;
 use crate::http::problem::Fault;
 use crate::http::{Arguments, Document, Problem};
 use crate::plan::{ListTooLarge, Rings};
-use homing_wire::admin::{Command, FAILED, LookupRow, User};
+use homing_wire::admin::{Command, FAILED, FailureRow, LookupRow, User};
 
 /// Explains where a user is: at its home, or without a map under the tags where it is known, or else under all.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -49,9 +49,18 @@ impl Operation for ExplainUser {
         let mut facts = found.iter().flat_map(|(.., facts)| facts);
         // Only a Homing tells how many there are, and can be asked for them.
         let failures = match facts.any(|(name, count)| name == FAILED && count != "0") {
-            true => proxy.rows(&Command::Failures(Some(whom))).await?,
+            true => {
+                let named = User::Name(user.into());
+                proxy.rows(&Command::Failures(Some(named))).await?
+            }
             false => Vec::new(),
         };
+        // The facts count by the hash, which a whole domain may share.
+        let own: u64 = failures.iter().map(|row: &FailureRow| row.count).sum();
+        let facts = found.iter_mut().flat_map(|(.., facts)| facts);
+        for (_, count) in facts.filter(|(name, _)| name == FAILED) {
+            *count = own.to_string();
+        }
         let attack = attacks(proxy, Some(user)).await?.pop();
         let rings = accepted!(Rings::new(&backends));
         let explain = |(tag, row, facts): (Vec<u8>, _, _)| {

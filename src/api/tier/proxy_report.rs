@@ -7,7 +7,7 @@ use crate::disabled::Disabled;
 use crate::ring_report::{MAX_ROW_BYTES, fitting};
 use homing_wire::admin::FailureRow;
 use homing_wire::identity::BackendId;
-use homing_wire::traffic::{DeliveryRow, NameSpellings, ProxyTraffic};
+use homing_wire::traffic::{DeliveryRow, ProxyTraffic};
 
 /// How a proxy is.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -114,8 +114,6 @@ pub struct ProxyReport {
     pub failures_kept: usize,
     /// The proxy's last deliveries.
     pub deliveries: Vec<DeliveryRow>,
-    /// The spellings of user names that it has seen.
-    pub spellings: NameSpellings,
     /// The proxies that it does not hear, each with the time since when.
     pub unreachable: Vec<(String, u64)>,
     /// Who has begun the drain of a backend.

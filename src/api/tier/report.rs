@@ -10,10 +10,9 @@ use super::proxy_report::{ProxyReport, ProxyState};
 use super::stop::stop_obstacles;
 use crate::disabled::Disabled;
 use crate::ring_report::{NoAnswer, RingDelivery, RingFailure, Unanswered};
-use homing_core::availability::of_spellings;
 use homing_mail::penalty::network_text;
 use homing_wire::identity::BackendId;
-use homing_wire::traffic::{BackendTraffic, ConsumerTraffic, NameSpellings, TrafficCounts};
+use homing_wire::traffic::{BackendTraffic, ConsumerTraffic, TrafficCounts};
 
 /// Asks all proxies how they are, and what passes through them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -193,14 +192,6 @@ impl TierReport {
             backends: join_backends(all()),
             users: join_consumers(all(), |report| &report.traffic.users),
             clients: join_clients(all()),
-            warnings: Vec::from_iter(
-                of_spellings(&NameSpellings {
-                    without_domain: all()
-                        .find_map(|report| report.spellings.without_domain.clone()),
-                    with_domain: all().find_map(|report| report.spellings.with_domain.clone()),
-                })
-                .map(|warning| warning.text),
-            ),
             ..TierReport::default()
         };
         for (proxy, report) in reports {

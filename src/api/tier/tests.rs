@@ -172,19 +172,6 @@ fn the_newest_command_says_who_has_disabled_a_backend() {
 }
 
 #[test]
-fn spellings_meet_across_proxies() {
-    let [mut logins, mut deliveries] = [proxy("serving", 0), proxy("serving", 0)];
-    logins.spellings.without_domain = Some("ann".to_owned());
-    deliveries.spellings.with_domain = Some("ann@example.org".to_owned());
-    assert_eq!(tier(vec![logins.clone()], &[]).warnings, [""; 0]);
-    let warnings = tier(vec![logins, deliveries], &[]).warnings;
-    assert!(
-        warnings[0].contains("auth_default_domain = \"example.org\""),
-        "{warnings:?}"
-    );
-}
-
-#[test]
 fn a_report_holds_two_thousand_rows_and_says_when_it_cannot() {
     for (rows, is_truncated) in [(2000, false), (20_000, true)] {
         let mut report = proxy("serving", 0);

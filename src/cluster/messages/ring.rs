@@ -36,7 +36,7 @@ pub enum Reply {
     /// Answers [`Message::Drains`]: at once.
     Drains(Vec<Draining>),
     /// Answers [`Message::Why`]: at once. `None`: no backend ever had the tag.
-    Why(UserHash, Vec<u8>, Option<Whereabouts>),
+    Why(WhyQuestion, Option<Whereabouts>),
     /// News of a query, ours or another proxy's. Its ticket means nothing.
     Query(Box<QueryEvent>),
 }
@@ -72,7 +72,7 @@ pub enum Message {
     /// An operator asks which backends are being drained.
     Drains(Ticket),
     /// An operator asks why a user is where it is under a tag.
-    Why(Ticket, UserHash, Vec<u8>),
+    Why(Ticket, WhyQuestion),
     /// A command of the ring's is over.
     Over(sessions::Answer),
     /// A reload has put this configuration in force, and has read its certificates for new connections.
@@ -107,6 +107,17 @@ pub enum RulesQuestion {
     Change(ConfiguredRules, Standbys),
     /// The proxy would accept clients again. If it may, the ring counts it as resumed before it answers.
     Resume,
+}
+
+/// The user of a [`Message::Why`], which its reply repeats.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WhyQuestion {
+    /// The user's hash.
+    pub hash: UserHash,
+    /// The user's tag.
+    pub tag: Vec<u8>,
+    /// How many of the user's logins have failed lately. Only the asker has the name to count them by.
+    pub failed_logins: u64,
 }
 
 /// Why the step of a [`RulesQuestion`] is not taken.

@@ -383,9 +383,9 @@ impl<M: Machine> RingIo<M> {
                     let drains = self.machine.ring().drains();
                     self.replies.send((ticket, Reply::Drains(drains)));
                 }
-                Message::Why(ticket, hash, tag) => {
-                    let known = self.machine.whereabouts(hash, &tag, self.now);
-                    self.replies.send((ticket, Reply::Why(hash, tag, known)));
+                Message::Why(ticket, user) => {
+                    let known = self.machine.whereabouts(user.hash, &user.tag, self.now);
+                    self.replies.send((ticket, Reply::Why(user, known)));
                 }
                 Message::Over(answer) => {
                     if let Some(input) = self.commands.over(answer) {

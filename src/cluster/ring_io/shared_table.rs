@@ -12,6 +12,7 @@ use homing_core::users::Shard;
 use homing_core::{Mono, Refusal, UserHash, UserKey};
 use homing_os::clock;
 use homing_proxy::MailProxy;
+use homing_settings::mail::serves_mail;
 use homing_user_table::UserTable;
 use homing_wire::identity::BackendId;
 use homing_wire::ring::{HomeQuestion, LoginNews, MemberId, QuietTest};
@@ -151,6 +152,7 @@ impl LocalProxy for SharedTable {
         LocalHomes {
             is_used: map.is_some() || config.tags.iter().any(|tag| tag.standby.is_some()),
             digest: digest.or(places_users(&config).then_some(NO_MAP)),
+            aliases: serves_mail(&config).then(|| self.user_table.homes.alias_digest()),
             has_state_path: config.state_path.is_some(),
             confirmations: self.user_table.homes.confirmations(),
         }
@@ -174,11 +176,10 @@ impl LocalProxy for SharedTable {
     }
 
     fn disputes_home(&mut self, question: &HomeQuestion) -> bool {
-        let places_users = places_users(&self.user_table.config().load());
+        let (config, homes) = (self.user_table.config().load(), &self.user_table.homes);
         let snapshot = self.user_table.snapshot();
-        self.user_table
-            .homes
-            .disputes(question, places_users, &snapshot)
+        serves_mail(&config) && homes.has_other_mailbox(question)
+            || homes.disputes(question, places_users(&config), &snapshot)
     }
 
     fn take_login_news(&mut self) -> Vec<LoginNews> {

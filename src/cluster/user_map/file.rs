@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use super::refused::RefusedMap;
 use super::{RefusalCause, UserMapError, known_tags};
+use homing_mail::export::BareNames;
 use homing_mail::name::Rules;
 use homing_mail::user_map::{KnownTags, MapParser, MapTable};
 use homing_os::memory::MemoryCaps;
@@ -170,6 +171,10 @@ impl UserMap for MapFile {
 
     fn requires_records(&self) -> bool {
         self.table.requires_records()
+    }
+
+    fn bare_names(&self) -> Option<&BareNames> {
+        Some(self.table.bare_names())
     }
 
     fn sums(&self) -> &[u64] {

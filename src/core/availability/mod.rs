@@ -16,7 +16,6 @@ mod logins;
 mod not_accepting;
 mod pairs;
 mod placement;
-mod spellings;
 mod split;
 mod state_file;
 mod tier;
@@ -40,7 +39,6 @@ pub use locators::of_locators;
 pub use logins::{LONG_WAIT, WaitingLogins};
 pub use not_accepting::of_full_backends;
 pub use pairs::of_standbys;
-pub use spellings::of_spellings;
 pub use state_file::StateFault;
 pub use tier::NoQuorum;
 pub use unreachable::UnreachableBackend;
@@ -146,8 +144,6 @@ pub struct Facts {
     pub waiting: Vec<WaitingLogins>,
     /// Why `state_path` cannot be written.
     pub state_fault: Option<StateFault>,
-    /// How the names of users were spelt in logins and deliveries at this proxy.
-    pub spellings: homing_wire::traffic::NameSpellings,
     /// Suspensions, and the comparison of user maps.
     pub homes: HomesFacts,
 }
@@ -225,7 +221,6 @@ impl Facts {
             .chain(self.waiting.iter().map(WaitingLogins::objection))
             .chain(self.failures.iter().filter_map(logins::of_failures))
             .chain(self.state_fault.as_ref().map(StateFault::objection))
-            .chain(of_spellings(&self.spellings))
             .collect()
     }
 }

@@ -542,15 +542,9 @@ findings! {
         next: "homing config show", see: "docs/guides/user-names.md#a-difference-that-exists-already";
     /// The difference has lasted for over 30 s.
     aliases_differ(proxy): ProxyWarning, AtRisk,
-        text: "the aliases of username_alias_file differ from proxy {proxy}: these names can be on two backends \
+        text: "the aliases of username_alias_file differ from proxy {proxy}: these names fail temporarily \
                until all proxies have reloaded the same file",
         next: "homing reload", see: "docs/guides/user-names.md#aliases";
-    /// All logins succeed. The verdict omits this finding, since the report of the tier has it for all proxies.
-    two_spellings(name, full_name, domain): Note, Yes, listed: Listed::Never,
-        text: "user names have two spellings, such as {name} and {full_name}, so one mailbox can be open on two \
-               backends. Set auth_default_domain = \"{domain}\" (docs/guides/user-names.md, changing the default \
-               domain), or distinct_domainless_names = true if these are different mailboxes",
-        next: "homing config show", see: "docs/guides/user-names.md#changing-the-default-domain";
     /// Correct the new `user_map`.
     user_map_refused(why): ProxyWarning, AtRisk, own: Partly,
         text: "the old user map is in force: {why}",

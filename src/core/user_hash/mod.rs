@@ -121,6 +121,16 @@ impl Template {
         }
     }
 
+    /// Whether `ann` and `ann@example.org` have different hashes, unlike with `%n`.
+    pub fn hashes_domain(&self) -> bool {
+        match &self.0 {
+            Form::Simple { part, .. } => *part != NamePart::Local,
+            Form::General(_) => {
+                self.hash(b"ann", &mut Vec::new()) != self.hash(b"ann@example.org", &mut Vec::new())
+            }
+        }
+    }
+
     /// Appends what is hashed of a user name.
     fn expand(&self, user: &[u8], out: &mut Vec<u8>) {
         match &self.0 {

@@ -2,64 +2,24 @@
 
 use std::collections::BTreeSet;
 
-use homing_wire::text::in_quotes;
-
-use super::Rules;
+use super::alias_line::{AliasLineFault, Entry, FaultKind, LONGEST, entries, filled_lines};
 use super::alias_table::{Alias, AliasTable};
-
-/// Most aliases in a chain, from one to the next. Longer ones are taken for a circle.
-const LONGEST: usize = 16;
-
-/// What is wrong with a line of the file, or why it has no effect.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("line {line}: {kind}")]
-pub struct AliasLineFault {
-    line: usize,
-    kind: FaultKind,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-enum FaultKind {
-    #[error("expected an alias and one mailbox")]
-    NoPair,
-    #[error("expected names without quotes")]
-    Quoted,
-    #[error("expected two names, or two domains that both begin with @")]
-    Mixed,
-    #[error("this alias has led to another mailbox before")]
-    Conflict,
-    #[error("this alias forms a loop, or a chain of more than {LONGEST} others")]
-    Circle,
-    #[error("no effect: a command, a file, an include or an error is not a mailbox")]
-    NoMailbox,
-    #[error("no effect: patterns are not supported; write @DOMAIN @DOMAIN for a whole domain")]
-    Pattern,
-    #[error("no effect: a detail or a master user is removed before aliases are looked up")]
-    Detail,
-    #[error("no effect: it repeats an earlier line")]
-    Repeated,
-    #[error("no effect: both names are the same mailbox already")]
-    Same,
-}
-
-impl FaultKind {
-    fn at(self, line: usize) -> AliasLineFault {
-        AliasLineFault { line, kind: self }
-    }
-}
+use super::{Rules, home_key};
+use crate::export::{BareNames, check_name};
 
 /// The aliases of a site. All names are as [`Rules::mailbox`] makes them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Aliases {
-    /// The target of each alias, by [`folded`]. `@example.org` stands for all names of a domain.
+    /// The target of each alias, by [`home_key`]. `@example.org` stands for all names of a domain.
     targets: AliasTable,
     ignored: Vec<AliasLineFault>,
+    bare_names: BareNames,
     digest: u64,
 }
 
 impl Aliases {
-    /// Reads a text of lines `ALIAS MAILBOX`, or `@DOMAIN @DOMAIN` for all names of a domain. A colon may stand between
-    /// them, and `#` begins a comment. The mailbox may be an alias itself. `rules` makes one name of all ways to type it.
+    /// Reads a text of lines `ALIAS MAILBOX`, or `@DOMAIN @DOMAIN` for all names of a domain. The lines may be
+    /// those of Postfix or of an export. The mailbox may be an alias itself. `rules` makes one name of all ways to type it.
     ///
     /// # Errors
     /// Which line is wrong, and what would be right.
@@ -68,7 +28,7 @@ impl Aliases {
         let mut aliases = Aliases {
             targets: AliasTable::with_capacity(size.lines, size.bytes),
             ignored: Vec::with_capacity(size.lines),
-            digest: 0,
+            ..Aliases::default()
         };
         let read = aliases.add_all(text, rules);
         // A conflict is in an earlier line than the one that has ended the reading.
@@ -76,6 +36,7 @@ impl Aliases {
         aliases.check_chains()?;
         aliases.ignored.sort_unstable_by_key(|fault| fault.line);
         aliases.ignored.shrink_to_fit();
+        aliases.bare_names.sort();
         aliases.digest = aliases.compute_digest();
         Ok(aliases)
     }
@@ -83,7 +44,9 @@ impl Aliases {
     /// The bytes that [`Aliases::parse`] allocates for this text.
     pub fn memory_for(text: &str, rules: &Rules) -> usize {
         let size = TableSize::of(text, rules);
-        size.bytes + size.lines * (AliasTable::OVERHEAD + size_of::<AliasLineFault>())
+        size.bytes
+            + size.lines * (AliasTable::OVERHEAD + size_of::<AliasLineFault>())
+            + BareNames::memory_for(size.lines)
     }
 
     /// Equal for files that differ only in order, comments or notation. 0 without aliases.
@@ -106,8 +69,8 @@ impl Aliases {
 
     /// Takes the lines up to the first that is wrong by itself.
     fn add_all(&mut self, text: &str, rules: &Rules) -> Result<(), AliasLineFault> {
-        for (line, text) in entries(text) {
-            match self.add(line, &text, rules) {
+        for (line, entry) in entries(text) {
+            match entry.and_then(|entry| self.add(line, &entry, rules)) {
                 Ok(()) => {}
                 Err(kind @ (FaultKind::NoMailbox | FaultKind::Pattern | FaultKind::Detail)) => {
                     self.ignored.push(kind.at(line))
@@ -118,11 +81,14 @@ impl Aliases {
         Ok(())
     }
 
-    fn add(&mut self, line: usize, text: &str, rules: &Rules) -> Result<(), FaultKind> {
-        let (alias, target) = pair(text)?;
+    fn add(&mut self, line: usize, entry: &Entry, rules: &Rules) -> Result<(), FaultKind> {
+        let Entry { alias, target } = entry;
         let is_domain = alias.starts_with('@');
         if alias.starts_with('/') || alias.contains('*') {
             return Err(FaultKind::Pattern);
+        }
+        for name in [alias, target] {
+            check_name(name).map_err(|fault| FaultKind::Name(fault.into()))?;
         }
         if is_domain != target.starts_with('@') {
             return Err(FaultKind::Mixed);
@@ -130,13 +96,14 @@ impl Aliases {
         if !is_domain && rules.cuts(alias.as_bytes()) {
             return Err(FaultKind::Detail);
         }
+        self.bare_names.push(alias, line);
         let [alias, target] = [alias, target].map(|name| match is_domain {
             true => name.to_ascii_lowercase().into_bytes(),
             false => rules.plain(name.as_bytes()),
         });
         self.targets.push(Alias {
             line,
-            name: &folded(&alias),
+            name: &home_key(&alias),
             target: &target,
         });
         Ok(())
@@ -145,7 +112,7 @@ impl Aliases {
     fn drop_repeated(&mut self) -> Result<(), AliasLineFault> {
         let mut conflict = None;
         self.targets.sort(|first, later| {
-            if first.target == later.target {
+            if home_key(first.target) == home_key(later.target) {
                 self.ignored.push(FaultKind::Repeated.at(later.line));
             } else if conflict.is_none_or(|line| later.line < line) {
                 conflict = Some(later.line);
@@ -177,6 +144,16 @@ impl Aliases {
         &self.ignored
     }
 
+    /// The aliases that may be domains without their `@`.
+    pub fn bare_names(&self) -> &BareNames {
+        &self.bare_names
+    }
+
+    /// Whether a line has this name, or its domain, as its alias.
+    pub(super) fn has_line_for(&self, name: &[u8]) -> bool {
+        self.targets.get(&home_key(name)).is_some() || self.by_domain(name).is_some()
+    }
+
     /// How many lines have an effect.
     pub fn len(&self) -> usize {
         self.targets.len()
@@ -196,10 +173,12 @@ impl Aliases {
     /// The names that lead to a mailbox, sorted. Each link of a chain costs a pass over all aliases.
     pub fn leading_to(&self, mailbox: &[u8]) -> Vec<Vec<u8>> {
         let mut found = BTreeSet::new();
+        let mailbox = home_key(mailbox);
         let mut targets = BTreeSet::from([mailbox.to_vec()]);
         while !targets.is_empty() {
             let mut names = BTreeSet::new();
             for (alias, target) in self.targets.pairs() {
+                let target = &*home_key(target);
                 if target.starts_with(b"@") {
                     let local_parts = targets.iter().filter_map(|name| name.strip_suffix(target));
                     names.extend(local_parts.map(|local_part| [local_part, alias].concat()));
@@ -207,7 +186,9 @@ impl Aliases {
                     names.insert(alias.to_vec());
                 }
             }
-            names.retain(|name| name != mailbox && self.resolve(name.clone()) == mailbox);
+            names.retain(|name| {
+                **name != *mailbox && home_key(&self.resolve(name.clone())) == mailbox
+            });
             names.retain(|name| found.insert(name.clone()));
             targets = names;
         }
@@ -239,7 +220,7 @@ impl Aliases {
     fn next(&self, name: &[u8]) -> Option<Vec<u8>> {
         let own = self
             .targets
-            .get(&folded(name))
+            .get(&home_key(name))
             .map(|target| target.to_vec());
         let target = own.or_else(|| self.by_domain(name))?;
         Some(target).filter(|target| target != name)
@@ -247,34 +228,9 @@ impl Aliases {
 
     fn by_domain(&self, name: &[u8]) -> Option<Vec<u8>> {
         let at = name.iter().rposition(|&byte| byte == b'@')?;
-        let domain = self.targets.get(&folded(&name[at..]))?;
+        let domain = self.targets.get(&home_key(&name[at..]))?;
         Some([&name[..at], domain].concat())
     }
-}
-
-/// The lines that are not empty, without comments, and with their numbers. An indented line continues one that has no
-/// mailbox yet.
-fn entries(text: &str) -> impl Iterator<Item = (usize, String)> {
-    let mut lines = filled_lines(text).peekable();
-    std::iter::from_fn(move || {
-        let (number, first) = lines.next()?;
-        let mut entry = first.trim_start().to_owned();
-        while let Some((_, rest)) = lines.next_if(|(_, next)| {
-            next.starts_with([' ', '\t']) && pair(&entry) == Err(FaultKind::NoPair)
-        }) {
-            entry.push_str(rest);
-        }
-        Some((number, entry))
-    })
-}
-
-fn filled_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    text.lines().enumerate().filter_map(|(index, line)| {
-        // Files of Windows that were joined have a byte order mark in the middle.
-        let line = line.trim_start_matches('\u{feff}');
-        let line = line.split('#').next().unwrap_or_default().trim_end();
-        (!line.is_empty()).then_some((index + 1, line))
-    })
 }
 
 /// What the table of a file must have room for.
@@ -294,58 +250,6 @@ impl TableSize {
             size.bytes += line.len() + bare_names * (1 + rules.default_domain.len());
         }
         size
-    }
-}
-
-/// The alias and the mailbox of a line. A name may have a colon if a blank separates the two.
-fn pair(line: &str) -> Result<(&str, &str), FaultKind> {
-    let (alias, target) = match line.split_once(char::is_whitespace) {
-        Some((alias, rest)) if !alias.contains(':') => {
-            let rest = rest.trim_start();
-            (
-                alias,
-                rest.strip_prefix(':')
-                    .filter(|_| !rest.starts_with(":include:"))
-                    .unwrap_or(rest),
-            )
-        }
-        Some((alias, rest)) if !alias.contains(['|', '/', ',']) => {
-            (alias.strip_suffix(':').unwrap_or(alias), rest)
-        }
-        _ => line.split_once(':').ok_or(FaultKind::NoPair)?,
-    };
-    // sendmail's ways to write a name. Its backslash stops no chain here: a mailbox has one backend by any name.
-    let target = target.trim_start().trim_start_matches('\\');
-    let in_brackets = target.strip_prefix('<').and_then(|it| it.strip_suffix('>'));
-    let target = in_brackets.unwrap_or(target);
-    let unquoted = target.trim_start_matches('"');
-    if ["|", "/", ":include:", "error:"]
-        .iter()
-        .any(|it| unquoted.starts_with(it))
-    {
-        return Err(FaultKind::NoMailbox);
-    }
-    let is_list = |name: &str| name.contains(',') || name.contains(char::is_whitespace);
-    if [alias, target]
-        .iter()
-        .any(|it| it.is_empty() || is_list(it))
-    {
-        return Err(FaultKind::NoPair);
-    }
-    if [alias, target]
-        .iter()
-        .any(|it| in_quotes(it.as_bytes()).is_some())
-    {
-        return Err(FaultKind::Quoted);
-    }
-    Ok((alias, target))
-}
-
-/// An alias matches in any letter case, also outside ASCII. So one line joins names for a backend that lowers all letters.
-pub(crate) fn folded(name: &[u8]) -> Vec<u8> {
-    match std::str::from_utf8(name) {
-        Ok(text) => text.to_lowercase().into_bytes(),
-        Err(_) => name.to_vec(),
     }
 }
 
@@ -426,6 +330,51 @@ mod tests {
     }
 
     #[test]
+    fn all_forms_of_an_export_are_the_same_aliases() {
+        const PLAIN: &str = "sales ann\njürgen@example.net a#b\n@old.example @example.org\n";
+        let digest = |text: &str| Aliases::parse(text, &rules()).unwrap().digest();
+        let each = |form: fn(&str, &str) -> String| -> String {
+            let pairs = PLAIN.lines().filter_map(|line| line.split_once(' '));
+            pairs.map(|(alias, mailbox)| form(alias, mailbox)).collect()
+        };
+        let csv = PLAIN.replace(' ', ",");
+        let mut forms = vec![
+            format!("\u{feff}sep=,\n{csv},\n\"\",\"\"\n\u{1a}"),
+            format!("alias,mailbox\n{csv}alias,mailbox\n"),
+            csv.replace("@old.example,@", "alias_domain,target_domain\nold.example,"),
+            PLAIN.replace('\n', "\r\n"),
+            each(|alias, mailbox| format!("\"{alias}\",\"{mailbox}\"\n")),
+            each(|alias, mailbox| format!("\"{alias}\" \"{mailbox}\"\n")),
+            each(|alias, mailbox| format!("'{alias}'; ' {mailbox}'\n")),
+            each(|alias, mailbox| format!(",{alias},{mailbox},,\n")),
+            each(|alias, mailbox| format!("\u{200b}{alias}\u{a0},{mailbox} # a, b\n")),
+        ];
+        forms.extend(["\t", ", ", ";", "|", " | ", "\u{a0}"].map(|gap| PLAIN.replace(' ', gap)));
+        let headers = [
+            "address\tgoto",
+            "\"Alias\";\"E-Mail address\"",
+            "source destination",
+        ];
+        forms.extend(headers.map(|header| format!("{header}\n{PLAIN}")));
+        for form in forms {
+            assert_eq!(digest(&form), digest(PLAIN), "{form:?}");
+        }
+        for header in headers {
+            assert!(Aliases::parse(header, &rules()).unwrap().is_empty());
+        }
+        let bare = Aliases::parse(
+            "mail: user\nmail2 user\nold.example example.org\n",
+            &rules(),
+        )
+        .unwrap();
+        assert_eq!(bare.len(), 3);
+        assert_eq!(
+            bare.bare_names().line_of_domain(b"ann@old.example"),
+            Some(3)
+        );
+    }
+
+    #[test]
     fn a_line_without_effect_is_named() {
         let rules = Rules {
             detail_delimiters: "+".into(),
@@ -435,6 +384,7 @@ mod tests {
         for (line, kind) in [
             ("list: \"|/usr/bin/list post\"", FaultKind::NoMailbox),
             ("list:|/usr/bin/list post", FaultKind::NoMailbox),
+            ("list |list", FaultKind::NoMailbox),
             ("spam: /dev/null", FaultKind::NoMailbox),
             ("gone error:nouser No such user", FaultKind::NoMailbox),
             ("all: :include:/etc/all", FaultKind::NoMailbox),
@@ -472,12 +422,25 @@ mod tests {
                 "a b\nA b\na c\n",
                 "line 3: this alias has led to another mailbox before",
             ),
-            ("a b\n\"c\" d\n", "line 2: expected names without quotes"),
+            (
+                "a b\n\"c d\"\n",
+                "line 2: '\"c' is not a mailbox or @DOMAIN",
+            ),
+            ("a\tNULL\n", "line 1: 'NULL' is not a mailbox or @DOMAIN"),
+            ("a\t\\N\n", "line 1: '\\N' is not a mailbox or @DOMAIN"),
+            (
+                "@a.example. @b.example\n",
+                "line 1: '@a.example.' ends with a dot, which no login has: delete it",
+            ),
+            ("a,b,1\n", "line 1: expected an alias and one mailbox"),
+            (
+                "goto,address\nb,a\n",
+                "line 1: the titles say that the mailbox comes first: swap the columns",
+            ),
             ("a: b,c\n", "line 1: expected an alias and one mailbox"),
             ("a:b, c\n", "line 1: expected an alias and one mailbox"),
             ("a: b,\n  c\n", "line 1: expected an alias and one mailbox"),
             ("a:\nb c\n", "line 1: expected an alias and one mailbox"),
-            ("a, b\n", "line 1: expected an alias and one mailbox"),
             (
                 "a b\nx y\ny z\nz x\n",
                 "line 2: this alias forms a loop, or a chain of more than 16 others",

@@ -102,7 +102,7 @@ proptest! {
                 prop_assert_eq!(&placed, &rules.mailbox(opened.as_bytes()));
                 // A lookup for LMTP or doveadm hashes the name that Dovecot has made.
                 if server == Server::Dovecot {
-                    prop_assert_eq!(placed, opened.as_bytes());
+                    prop_assert_eq!(&*placed, opened.as_bytes());
                 }
             }
             // A password without a second name is never ambiguous.

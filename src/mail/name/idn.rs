@@ -5,8 +5,6 @@
 
 use std::borrow::Cow;
 
-use super::alias::folded;
-
 const PREFIX: &str = "xn--";
 /// Longest label of a domain.
 const MAX_LABEL: usize = 63;
@@ -25,15 +23,37 @@ pub fn home_key(name: &[u8]) -> Cow<'_, [u8]> {
     with_labels(&lower, decoded).unwrap_or(lower).into()
 }
 
+/// A name matches in any letter case, also outside ASCII. So one alias joins names for a backend that lowers all letters.
+fn folded(name: &[u8]) -> Vec<u8> {
+    match str::from_utf8(name) {
+        Ok(text) => text.to_lowercase().into_bytes(),
+        Err(_) => name.to_vec(),
+    }
+}
+
+/// Whether a name in lower case may have an international domain. Nearly all end here.
+#[inline]
+pub(super) fn is_international(name: &[u8]) -> bool {
+    let is_prefix = |dash: usize| name[..dash].ends_with(b"xn-");
+    !name.is_ascii() || memchr::memchr_iter(b'-', name).any(is_prefix)
+}
+
+/// `@DOMAIN` in Punycode. `None`: it is not UTF-8.
+pub(super) fn in_punycode(domain: &[u8]) -> Option<Vec<u8>> {
+    with_labels(&home_key(domain), encoded)
+}
+
+fn encoded(label: &str) -> Option<String> {
+    Some(format!("{PREFIX}{}", encode(label)?))
+}
+
 /// The given mailbox with its domain in the other spellings. Empty for a domain in plain ASCII.
 pub fn other_spellings(name: &[u8]) -> Vec<Vec<u8>> {
     let unicode = home_key(name);
     if unicode.is_ascii() {
         return Vec::new();
     }
-    let ascii = with_labels(&unicode, |label| {
-        Some(format!("{PREFIX}{}", encode(label)?))
-    });
+    let ascii = with_labels(&unicode, encoded);
     let mut all = Vec::from_iter([unicode.into_owned()].into_iter().chain(ascii));
     all.dedup();
     all.retain(|spelling| !spelling.eq_ignore_ascii_case(name));

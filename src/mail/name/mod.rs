@@ -7,17 +7,21 @@ use crate::sasl::Credentials;
 use crate::text::without_blanks;
 
 mod alias;
+mod alias_line;
 mod alias_loss;
 mod alias_table;
 #[cfg(test)]
 mod backend_tests;
 mod history;
 mod idn;
+mod types;
 
-pub use alias::{AliasLineFault, Aliases};
+pub use alias::Aliases;
+pub use alias_line::AliasLineFault;
 pub use alias_loss::AliasLoss;
 pub use history::DomainHistory;
 pub use idn::{home_key, other_spellings};
+pub use types::{MailboxName, TypedName};
 
 /// What differs between names that mean the same mailbox.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,6 +31,8 @@ pub struct Rules {
     /// The separator between a user and the master user who logs in for them, as `*` in `ann*admin`. `None`: there are
     /// none.
     pub master_separator: Option<char>,
+    /// The settings name no separator, so backends may not know it.
+    pub is_separator_assumed: bool,
     /// Each of these characters may stand between a user and a detail, as `+` in `ann+lists@example.org`. Empty: there
     /// are no details.
     pub detail_delimiters: String,
@@ -35,6 +41,8 @@ pub struct Rules {
     pub translation: String,
     /// Names that lead to another mailbox.
     pub aliases: Arc<Aliases>,
+    /// Both spellings of an international domain are one name.
+    pub joins_international_domains: bool,
     /// Backends may ignore the authorization name of SASL, so nobody can say whose mailbox a login with one opens.
     pub refuses_master_logins: bool,
 }
@@ -42,7 +50,7 @@ pub struct Rules {
 /// What is hashed of a name that an operator has typed: the name of its mailbox, or without rules the name as it is.
 pub fn hashed<'n>(rules: Option<&Rules>, typed: &'n [u8]) -> Cow<'n, [u8]> {
     match rules {
-        Some(rules) => Cow::Owned(rules.mailbox(typed)),
+        Some(rules) => Cow::Owned(rules.mailbox(typed).into_bytes()),
         None => Cow::Borrowed(typed),
     }
 }
@@ -65,15 +73,43 @@ pub fn split_detail<'n>(name: &'n [u8], delimiters: &str) -> (Vec<u8>, &'n [u8])
 }
 
 impl Rules {
-    /// The name of the mailbox that somebody means who has typed this.
-    pub fn mailbox(&self, typed: &[u8]) -> Vec<u8> {
-        self.aliases.resolve(self.plain(typed))
+    /// Normalises a login name or a recipient, and resolves aliases.
+    pub fn mailbox(&self, typed: &[u8]) -> MailboxName {
+        self.resolve(self.plain(typed))
+    }
+
+    /// The mailbox of a name that another proxy has normalised already.
+    pub fn resolve(&self, plain: Vec<u8>) -> MailboxName {
+        let mut name = self.aliases.resolve(plain);
+        if self.joins_international_domains && idn::is_international(&name) {
+            self.respell(&mut name);
+        }
+        MailboxName::normalised(name)
+    }
+
+    /// Spells an international domain in Punycode, as nearly all clients and MTAs send it. The spelling of the default
+    /// domain stays, and so does one that an alias asks for.
+    #[cold]
+    fn respell(&self, name: &mut Vec<u8>) {
+        let Some(at) = memchr::memrchr(b'@', name).filter(|_| !self.aliases.has_line_for(name))
+        else {
+            return;
+        };
+        let default = format!("@{}", self.default_domain.to_ascii_lowercase()).into_bytes();
+        let domain = if home_key(&name[at..]) == home_key(&default) {
+            Some(default)
+        } else {
+            idn::in_punycode(&name[at..])
+        };
+        if let Some(domain) = domain {
+            name.splice(at.., domain);
+        }
     }
 
     /// The names that a backend may have for this one if it has no default domain, or no domains at all: the name as it
     /// was typed and that of its mailbox, each with and without the default domain.
     pub fn domain_spellings(&self, typed: &[u8]) -> Vec<Vec<u8>> {
-        let names = [&self.mailbox(typed), typed];
+        let names = [&*self.mailbox(typed), typed];
         names
             .map(|name| self.with_and_without_default_domain(name))
             .concat()
@@ -91,7 +127,7 @@ impl Rules {
     }
 
     /// Whose password a login with this name has, and whether that is a master user's.
-    pub fn account(&self, typed: &[u8]) -> (Vec<u8>, bool) {
+    pub fn account(&self, typed: &[u8]) -> (MailboxName, bool) {
         let separator = self.master_separator.map_or(0, char::len_utf8);
         let own = self.cut_master(typed).len();
         match own < typed.len() {
@@ -105,9 +141,9 @@ impl Rules {
         !self.refuses_master_logins || credentials.mailbox.is_empty()
     }
 
-    /// A name that has one form already, as lookups take it.
-    pub fn without_master(&self, name: &[u8]) -> Vec<u8> {
-        self.cut_master(name).to_vec()
+    /// The mailbox that an auth service has named. As in lookups, no rule but the separator applies.
+    pub fn without_master(&self, name: &[u8]) -> MailboxName {
+        MailboxName::normalised(self.cut_master(name))
     }
 
     /// Whether [`Rules::plain`] removes a master user or a detail from this name.
@@ -176,17 +212,20 @@ mod tests {
             let name = rules.mailbox(typed.as_bytes());
             assert_eq!(String::from_utf8_lossy(&name), "ann@example.org", "{typed}");
         }
-        assert_eq!(rules.mailbox("JÜRGEN@x".as_bytes()), "jÜrgen@x".as_bytes());
+        assert_eq!(
+            &*rules.mailbox("JÜRGEN@x".as_bytes()),
+            "jÜrgen@x".as_bytes()
+        );
         assert_eq!(
             rules.account(b"Ann+x"),
-            (b"ann@example.org".to_vec(), false)
+            (MailboxName::normalised("ann@example.org"), false)
         );
         assert_eq!(
             rules.account(b"ann*Admin"),
-            (b"admin@example.org".to_vec(), true)
+            (MailboxName::normalised("admin@example.org"), true)
         );
-        assert_eq!(rules.mailbox(b"+x@y"), b"+x@y");
-        assert_eq!(rules.mailbox(b"J\xdcRGEN@x"), b"j\xdcrgen@x");
+        assert_eq!(&*rules.mailbox(b"+x@y"), b"+x@y");
+        assert_eq!(&*rules.mailbox(b"J\xdcRGEN@x"), b"j\xdcrgen@x");
     }
 
     #[test]
@@ -221,10 +260,57 @@ mod tests {
     }
 
     #[test]
+    fn both_spellings_of_an_international_domain_are_one_mailbox() {
+        const UNICODE: &str = "Ann@BÜCHER.example";
+        const ASCII: &str = "ann@xn--bcher-kva.example";
+        for (default_domain, aliases, mailbox) in [
+            ("", "", ASCII),
+            ("Bücher.example", "", "ann@bücher.example"),
+            (
+                "",
+                "@xn--bcher-kva.example @bücher.example",
+                "ann@bücher.example",
+            ),
+            ("", "@bücher.example @xn--bcher-kva.example", ASCII),
+            ("", "@bücher.example @example.org", "ann@example.org"),
+            (
+                "",
+                "ann@xn--bcher-kva.example ben@bücher.example",
+                "ben@xn--bcher-kva.example",
+            ),
+        ] {
+            let mut rules = Rules {
+                default_domain: default_domain.into(),
+                joins_international_domains: true,
+                ..Rules::default()
+            };
+            rules.aliases = Arc::new(Aliases::parse(aliases, &rules).unwrap());
+            for typed in [UNICODE, ASCII] {
+                assert_eq!(
+                    &*rules.mailbox(typed.as_bytes()),
+                    mailbox.as_bytes(),
+                    "{aliases}"
+                );
+            }
+        }
+        let joining = Rules {
+            joins_international_domains: true,
+            ..Rules::default()
+        };
+        let is_respelled = |rules: &Rules, text: &str| {
+            let text = text.as_bytes();
+            TypedName { text, rules }.is_respelled(&rules.mailbox(text))
+        };
+        let beside_directors = Rules::default();
+        assert!(is_respelled(&joining, UNICODE) && !is_respelled(&beside_directors, UNICODE));
+        assert!(!is_respelled(&joining, ASCII) && !is_respelled(&joining, "jürgen@example.org"));
+    }
+
+    #[test]
     fn without_rules_only_letter_case_goes() {
         let rules = Rules::default();
-        assert_eq!(rules.mailbox(b"Ann+x*y@Z"), b"ann+x*y@z");
-        assert_eq!(rules.mailbox(b"Ann"), b"ann");
-        assert_eq!(rules.mailbox(b"Ann%sales"), b"ann%sales");
+        assert_eq!(&*rules.mailbox(b"Ann+x*y@Z"), b"ann+x*y@z");
+        assert_eq!(&*rules.mailbox(b"Ann"), b"ann");
+        assert_eq!(&*rules.mailbox(b"Ann%sales"), b"ann%sales");
     }
 }

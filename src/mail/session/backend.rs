@@ -55,7 +55,10 @@ impl Session {
         if self.manner.speaks_as_client {
             context.backend.speak_as_client();
         }
-        let separator = self.policy.names.master_separator;
+        let names = &self.policy.names;
+        let separator = names
+            .master_separator
+            .filter(|_| !names.is_separator_assumed);
         quirks.master_separator = separator.and_then(|it| u8::try_from(it).ok());
         self.back = Some(back.with(quirks, forward));
         self.stage = Stage::LoggingIn;

@@ -7,6 +7,7 @@ use super::{Action, BackendFailureKind, Cause, Event, Login, Session, Stage};
 use crate::check::{
     AUTH_IS_KEPT, Denial, Grant, Mailbox, NO_PASSWORD, RefusalPolicy, Request, Route, Verdict,
 };
+use crate::name::MailboxName;
 use crate::origin::Origin;
 use crate::sasl::{Credentials, Proof};
 use crate::text::{shown, without_password};
@@ -95,8 +96,10 @@ impl Session {
     }
 
     /// The name by which the user is placed.
-    pub fn mailbox(&self) -> &[u8] {
-        self.login.as_ref().map_or(b"", |login| &login.mailbox)
+    pub fn mailbox(&self) -> &MailboxName {
+        self.login
+            .as_ref()
+            .map_or(MailboxName::UNKNOWN, |login| &login.mailbox)
     }
 
     /// Whether new rules for names may give the mailbox another name. What a service has named follows no rules.

@@ -20,7 +20,7 @@ use super::dialogue::client::{ClientRequest, End, MAX_COMMAND, Offer, Protection
 use super::front::Front;
 use super::log::BackendFailureKind::{self, Connection, Placement};
 use super::log::{Cause, ClientDetails, Ended, Event, unproven};
-use super::name::Rules;
+use super::name::{MailboxName, Rules};
 use super::origin::{Origin, Suite};
 use super::sasl::Credentials;
 use super::text::shown;
@@ -164,7 +164,7 @@ struct Login {
     is_proven: bool,
     /// The tag of the user's home, if it is not the one that the service has named.
     home: Option<Box<[u8]>>,
-    mailbox: Vec<u8>,
+    mailbox: MailboxName,
     /// The rules for names have made it of what [`Credentials::mailbox`] says.
     follows_rules: bool,
     /// See [`Session::typed_name`].
@@ -514,7 +514,7 @@ impl Session {
         {
             let address = place.address.id();
             self.actions
-                .push_back(Action::Claim(login.mailbox.clone(), address));
+                .push_back(Action::Claim(login.mailbox.to_vec(), address));
             self.stage = Stage::Claiming(welcome, rest);
         }
     }

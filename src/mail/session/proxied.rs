@@ -34,7 +34,8 @@ impl Session {
         };
         if self.origin.ttl > 0 {
             self.stage = Stage::Placing;
-            self.actions.push_back(Action::Place(login.mailbox.clone()));
+            self.actions
+                .push_back(Action::Place(login.mailbox.to_vec()));
             return;
         }
         self.events.push(Event::Failed {

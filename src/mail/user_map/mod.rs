@@ -16,10 +16,11 @@ mod table;
 mod tests;
 
 pub use changes::{MapChanges, MovedUser};
-pub use line::{Columns, map_line};
+pub use line::map_line;
 pub use parser::MapParser;
 pub use table::MapTable;
 
+use crate::export::NameFault;
 use crate::text::shown;
 
 /// The line by which a map declares that it is wrong without the home records. It has three words, so older versions
@@ -53,12 +54,8 @@ pub enum LineFault {
     NoText,
     #[error("it is too long for a name and a tag")]
     TooLong,
-    #[error("'{0}' is not a mailbox, @DOMAIN or *")]
-    NoName(String),
-    #[error(
-        "'{0}' has an accent as a character of its own, which clients do not send: convert the file to Unicode NFC"
-    )]
-    Decomposed(String),
+    #[error(transparent)]
+    Name(#[from] NameFault),
     #[error("{name} has the tag '{tag}', but '{earlier_tag}' in line {earlier}: remove one line")]
     Conflict {
         name: String,

@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 use std::mem::take;
 
-use super::line::Columns;
 use super::table::{MapTable, MapTag, key};
 use super::{KnownTags, LineFault, MapFault};
+use crate::export::{BareNames, Columns, Title};
 use crate::growth::{grown_size, reserve_sparingly};
 use crate::name::{Rules, home_key};
 
@@ -29,6 +29,8 @@ pub struct MapParser {
     line: Vec<u8>,
     /// Exports that were joined repeat it.
     header: String,
+    /// The title of the first column.
+    title: Title,
 }
 
 impl MapParser {
@@ -43,6 +45,7 @@ impl MapParser {
             number: 1,
             line: Vec::new(),
             header: String::new(),
+            title: Title::default(),
         }
     }
 
@@ -68,7 +71,8 @@ impl MapParser {
 
     /// The most bytes that the lines so far take until [`MapParser::finish`] returns.
     pub fn memory(&self) -> usize {
-        self.table.memory(self.entry_lines.len()) + grown_size(&self.entry_lines)
+        let of_bare_names = BareNames::memory_for(self.table.bare_names.len());
+        self.table.memory(self.entry_lines.len()) + grown_size(&self.entry_lines) + of_bare_names
     }
 
     /// The file has ended.
@@ -81,6 +85,7 @@ impl MapParser {
         if self.entry_lines.is_empty() {
             return Err(MapFault::Empty);
         }
+        self.table.bare_names.sort();
         match self.table.index(&self.entry_lines) {
             Ok(()) => Ok(self.table),
             // Swapped columns look like a conflict.
@@ -107,17 +112,21 @@ impl MapParser {
             self.table.requires_records = true;
             return Ok(None);
         }
-        let (name, tag) = (columns.name.as_bytes(), columns.tag.as_bytes());
+        let tag = columns.tag.as_bytes();
         if self.entry_lines.is_empty()
             && !tag.is_empty()
             && columns.has_title()
             && self.known.find(tag).is_err()
         {
             self.header = columns.text.to_owned();
+            self.title = Title::of(columns.name).unwrap_or_default();
             return Ok(None);
         }
         columns.check()?;
         let tag = self.tag_number(tag)?;
+        let name = self.title.name(columns.name);
+        self.table.bare_names.push(&name, self.number as usize);
+        let name = name.as_bytes();
         let key = key(self.table.rules(), name);
         // Some names of a domain may be exempt from its alias.
         let own_domain = name.starts_with(b"@").then(|| home_key(name).into_owned());

@@ -6,6 +6,7 @@ use homing_wire::home::{GROUPS, MapLine};
 use siphasher::sip::SipHasher13;
 
 use super::{EVERYBODY, KnownTags, LineFault, MapFault, REQUIRE_RECORDS, domain, written};
+use crate::export::BareNames;
 use crate::growth::{grown_size, reserve_sparingly};
 use crate::name::{Rules, home_key};
 use crate::text::shown;
@@ -30,6 +31,7 @@ pub struct MapTable {
     sums: Vec<u64>,
     digest: u64,
     pub(super) requires_records: bool,
+    pub(super) bare_names: BareNames,
 }
 
 #[derive(Debug)]
@@ -57,7 +59,7 @@ pub(super) fn key(rules: &Rules, name: &[u8]) -> Vec<u8> {
     }
     let mailbox = rules.mailbox(name);
     match home_key(&mailbox) {
-        Cow::Borrowed(_) => mailbox,
+        Cow::Borrowed(_) => mailbox.into_bytes(),
         Cow::Owned(key) => key,
     }
 }
@@ -171,6 +173,11 @@ impl MapTable {
             }
         }
         groups
+    }
+
+    /// The names that may be domains without their `@`.
+    pub fn bare_names(&self) -> &BareNames {
+        &self.bare_names
     }
 
     /// The rules by which the map's names were read.

@@ -131,6 +131,25 @@ fn all_forms_of_an_export_are_the_same_map() {
 }
 
 #[test]
+fn only_a_title_makes_a_bare_name_a_domain() {
+    let lines = "example.net,new\n@example.com,new\n*,old\n";
+    for title in ["domain", "Domain name", "\"mail_domain\""] {
+        let table = read(&format!("{title},server\n{lines}"));
+        assert_eq!(home(&table, "ann@example.net").as_deref(), Some("new"));
+        assert!(table.bare_names().is_empty());
+    }
+    for header in ["", "user,tag\n", "user or domain,tag\n"] {
+        let table = read(&format!("{header}john.doe,new\n{lines}"));
+        assert_eq!(home(&table, "john.doe").as_deref(), Some("new"));
+        assert_eq!(home(&table, "ann@example.net").as_deref(), Some("old"));
+        let line = |name: &str| table.bare_names().line_of_domain(name.as_bytes());
+        assert_eq!(line("ann@Example.net"), Some(header.lines().count() + 2));
+        assert_eq!([line("ann@example.com"), line("john.doe")], [None; 2]);
+    }
+    assert_eq!(read("o'brien old\nEXAMPLE\\bob old\na%b old\n").names(), 3);
+}
+
+#[test]
 fn a_wrong_line_is_named_with_its_cause() {
     let long_name = format!("{} old\n", "a".repeat(256));
     let tags: String = (0..5000).map(|it| format!("old u{it}\n")).collect();
@@ -164,8 +183,23 @@ fn a_wrong_line_is_named_with_its_cause() {
         (b"a old\nj\xfcrgen old\n", "line 2: it is not UTF-8"),
         (
             b"*@example.org old\n",
-            "line 1: '*@example.org' is not a mailbox, @DOMAIN or *",
+            "line 1: '*@example.org' is not a mailbox or @DOMAIN",
         ),
+        (
+            b"@example.org. old\n",
+            "line 1: '@example.org.' ends with a dot",
+        ),
+        (
+            b"%@example.org old\n",
+            "line 1: '%@example.org' is a pattern",
+        ),
+        (
+            b"EXAMPLE\\\\bob old\n",
+            "line 1: 'EXAMPLE\\\\bob' has a doubled",
+        ),
+        (b"o''brien old\n", "line 1: 'o''brien' has a doubled"),
+        (b"j?rg old\n", "line 1: 'j?rg' has a question mark"),
+        (b"NULL old\n", "line 1: 'NULL' is not"),
         (b".example.org old\n", "line 1: '.example.org' is not"),
         (b"Ann <a@x>,old\n", "line 1: 'Ann <a@x>' is not"),
         (b"\"a old\"\n", "line 1: '\"a' is not"),

@@ -128,7 +128,7 @@ impl Login {
     /// Whether few enough logins of this user wait for a backend.
     fn has_user_turn(&mut self, context: &mut SessionContext<'_>) -> bool {
         let client = self.client_ip().to_canonical();
-        let user = context.placement.key(self.session.mailbox()).hash;
+        let user = context.placement.mailbox_id(self.session.mailbox());
         let is_unlimited = context.link.penalties.is_unlimited(client);
         let progress = self.user_turn.ask(
             &context.link.turns,
@@ -250,7 +250,7 @@ impl Login {
         }
         let most = self.client.service.config.mail_max_userip_connections;
         let client = self.client_ip();
-        let user = self.user_hash(context.placement);
+        let user = context.placement.mailbox_id(self.session.mailbox());
         let is_limited = most > 0 && !context.link.penalties.is_unlimited(client);
         if is_limited && context.link.registry.sessions.count_from(user, client) >= most {
             self.session.claimed(Claim::Full(most), context.time());

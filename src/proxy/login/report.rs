@@ -152,7 +152,7 @@ impl Login {
         };
         let (registry, protocol) = (&context.link.registry, self.client.service.policy.protocol);
         let connection = TracedConnection {
-            mailbox: registry.sessions.naming().rules.mailbox(user),
+            mailbox: registry.sessions.naming().rules.mailbox(user).into_bytes(),
             session: self.session.origin().session.to_string(),
             protocol: protocol.name(),
             client: self.client_ip(),

@@ -74,7 +74,7 @@ mod tests {
             renamed_left: 0,
             is_local: true,
         };
-        let user = placement.key(b"ann");
+        let user = placement.key(&homing_mail::name::MailboxName::normalised("ann"));
         let UserBackend::At(present) = placement.peek(user) else {
             panic!("the user has no backend");
         };

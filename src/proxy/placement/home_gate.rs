@@ -1,6 +1,8 @@
-//! What a login or a hold asks before it gets a backend: the user's home, and whether the user is suspended.
+//! What a login or a hold asks before it gets a backend: the user's home, whether the user is suspended, and whether
+//! the name means one mailbox.
 
 use homing_core::Mono;
+use homing_mail::name::{MailboxName, TypedName};
 use homing_user_table::homes::{HomeRefusal, HomeSearch, HomeStatus, Wake};
 use homing_wire::home::HomeFailure;
 
@@ -9,9 +11,9 @@ use crate::placement::Placement;
 /// Whose home is wanted.
 #[derive(Clone, Copy)]
 pub(crate) struct Wanted<'a> {
-    pub mailbox: &'a [u8],
+    pub mailbox: &'a MailboxName,
     /// The name before aliases were resolved. `None`: an auth service has named the mailbox.
-    pub typed: Option<&'a [u8]>,
+    pub typed: Option<TypedName<'a>>,
     /// The auth service's tag; empty: none.
     pub tag: &'a [u8],
     /// The auth service has named the backend. Only a suspension concerns such a user.
@@ -46,7 +48,31 @@ impl HomeGate {
         placement: &mut Placement,
         now: Mono,
     ) -> Result<&'a [u8], Closed> {
-        if self.search.is_none() && placement.are_homes_idle() {
+        if let Some(line) = placement.user_table().homes.bare_domain(wanted.mailbox) {
+            tracing::warn!("{line}");
+        }
+        let tag = self.find_tag(wanted, wake, placement, now)?;
+        if wanted.mailbox.lacks_domain()
+            && !wanted.is_fixed
+            && placement.is_ambiguous_without_domain(tag)
+        {
+            return Err(Closed::Refused(HomeRefusal::NoDomain.into()));
+        }
+        Ok(tag)
+    }
+
+    fn find_tag<'a>(
+        &'a mut self,
+        wanted: Wanted<'a>,
+        wake: impl FnOnce() -> Wake,
+        placement: &mut Placement,
+        now: Mono,
+    ) -> Result<&'a [u8], Closed> {
+        let is_respelled = |typed: TypedName<'_>| typed.is_respelled(wanted.mailbox);
+        if self.search.is_none()
+            && placement.are_homes_idle()
+            && !wanted.typed.is_some_and(is_respelled)
+        {
             return Ok(wanted.tag);
         }
         if self.has_no_home {
@@ -62,7 +88,12 @@ impl HomeGate {
         }
         let search = self.search.get_or_insert_with(|| {
             let hash = placement.key(wanted.mailbox).hash;
-            Box::new(HomeSearch::new(wanted.mailbox, hash, wanted.tag, wake()))
+            Box::new(HomeSearch::new(
+                wanted.mailbox.clone(),
+                hash,
+                wanted.tag,
+                wake(),
+            ))
         });
         let status = search.poll_as(wanted.typed, placement.user_table(), &snapshot, now);
         self.is_pending = matches!(status, HomeStatus::Pending);

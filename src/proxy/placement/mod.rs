@@ -24,10 +24,11 @@ use homing_settings::backend_tls::Endpoint;
 use crate::backend::link::BackendLink;
 use crate::backend::password_tests::records::{TestResults, TestedServer};
 use crate::messages::upgrade::Succession;
-use crate::registry::{LiveSession, Registry, SessionInfo, UserPlaces};
+use crate::registry::{LiveSession, MailboxId, Registry, SessionInfo, UserPlaces};
 use crate::thread_link::ThreadLink;
 use homing_core::failures::{Failure, Reason};
 use homing_core::kick_cause::{KickCause, KickedSession};
+use homing_core::pairs::PairRole;
 use homing_core::records::RecordKind;
 pub(crate) use homing_core::registry::PlaceCheck;
 use homing_core::registry::{Places, has_left};
@@ -36,6 +37,7 @@ use homing_core::suspension::closes_account;
 use homing_core::users::Home;
 use homing_core::{DelayReason, Mono, Refusal, TagId, UserHash, UserKey, Via};
 use homing_dial::backend::Dialer;
+use homing_mail::name::MailboxName;
 use homing_os::clock;
 use homing_user_table::permit::{Lapse, Permit};
 use homing_user_table::{SnapshotCache, UserTable};
@@ -103,7 +105,7 @@ impl Placement {
     }
 
     /// The user of a mailbox without a tag.
-    pub fn key(&mut self, mailbox: &[u8]) -> UserKey {
+    pub fn key(&mut self, mailbox: &MailboxName) -> UserKey {
         let template = &self.snapshot.load().username_hash;
         UserKey {
             tag: TagId(0),
@@ -111,8 +113,28 @@ impl Placement {
         }
     }
 
+    /// Tells a mailbox from the others of its user hash.
+    pub fn mailbox_id(&mut self, mailbox: &MailboxName) -> MailboxId {
+        let user = self.key(mailbox).hash;
+        MailboxId::new(mailbox, user, &self.snapshot.load().username_hash)
+    }
+
+    /// Whether a name without a domain may be another spelling of a mailbox that has another backend of this tag.
+    pub fn is_ambiguous_without_domain(&mut self, tag: &[u8]) -> bool {
+        let snapshot = self.snapshot.load();
+        let config = self.user_table.config().load();
+        let tag = snapshot.tag(tag);
+        let backends = snapshot
+            .backends
+            .iter()
+            .flatten()
+            .map(|backend| backend.shown);
+        let mut of_tag = backends.filter(|it| Some(it.tag) == tag && PairRole::serves(it.role));
+        config.has_ambiguous_names(&snapshot.username_hash) && of_tag.nth(1).is_some()
+    }
+
     /// The user of a mailbox in a group of backends. `None`: no backend ever had this tag.
-    pub fn key_with(&mut self, tag: &[u8], mailbox: &[u8]) -> Option<UserKey> {
+    pub fn key_with(&mut self, tag: &[u8], mailbox: &MailboxName) -> Option<UserKey> {
         let hash = self.key(mailbox).hash;
         self.identity(tag, hash)
     }
@@ -174,7 +196,7 @@ impl Placement {
     }
 
     /// Why the ring gives this mailbox no backend now, for operators. `None`: it gives one. Writes nothing.
-    pub fn obstacle(&mut self, tag: &[u8], mailbox: &[u8]) -> Option<Reason> {
+    pub fn obstacle(&mut self, tag: &[u8], mailbox: &MailboxName) -> Option<Reason> {
         if self.permit().lapse() == Some(Lapse::Fence) {
             return Some(Reason::Fenced);
         }
@@ -196,7 +218,7 @@ impl Placement {
     }
 
     /// The backend that a user has moved to, if this process can name it at once.
-    pub fn new_backend(&mut self, tag: &[u8], mailbox: &[u8]) -> Option<BackendId> {
+    pub fn new_backend(&mut self, tag: &[u8], mailbox: &MailboxName) -> Option<BackendId> {
         let key = self.key_with(tag, mailbox).filter(|_| self.is_local)?;
         match self.peek(key) {
             UserBackend::At(backend) => Some(backend),

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use homing_core::Mono;
+use homing_mail::name::TypedName;
 use homing_mail::session::Session;
 use homing_wire::home::HomeFailure;
 use homing_wire::upgrade::{MailboxAnswer, MailboxQuestion, PlaceAnswer, PlaceQuestion};
@@ -31,7 +32,10 @@ impl Seeker<'_> {
         let login_name = session.credentials().map(|login| login.mailbox());
         Wanted {
             mailbox: session.mailbox(),
-            typed: session.typed_name().or(login_name),
+            typed: session.typed_name().or(login_name).map(|text| TypedName {
+                text,
+                rules: session.names(),
+            }),
             tag: session.given_tag(),
             is_fixed: self.is_fixed,
         }

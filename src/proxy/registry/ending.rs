@@ -90,7 +90,7 @@ impl Registry {
             |live: &LiveSession| live.about.backend == backend && live.about.tag.is_some();
         // A login has its session before it leaves their list.
         let has_login = self.logins.of(Some(user)).iter().any(|it| is_there(it));
-        !keeps_moved_sessions() && (has_login || self.sessions.count(user, is_there) > 0)
+        !keeps_moved_sessions() && (has_login || self.sessions.has(user, is_there))
     }
 
     /// Counts [`Registry::meant_by`]. Sessions that the other process of an upgrade has not listed yet count as one.

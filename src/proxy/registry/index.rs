@@ -24,6 +24,8 @@ use homing_wire::identity::BackendId;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 
 use super::census::{AddressCounts, Leaders};
+use super::mailbox_id::{MailboxId, NameKey};
+use super::naming::{NameKeys, Naming};
 use super::session::{ListPosition, LiveSession, SessionProtocol};
 
 /// Locks, so that threads seldom wait for each other.
@@ -32,27 +34,32 @@ pub(super) const SHARDS: usize = 16;
 const SAMPLE_OF_SHARD: usize = 32;
 
 /// Sessions by a hash. An entry takes two words. No entry has `None`, which stands before the sessions of its hash.
-#[derive(Default)]
-struct ByHash(BTreeSet<(UserHash, Option<Listed>)>);
+struct ByHash<K>(BTreeSet<(K, Option<Listed>)>);
 
-impl ByHash {
-    fn entry(hash: UserHash, live: &Arc<LiveSession>) -> (UserHash, Option<Listed>) {
+impl<K> Default for ByHash<K> {
+    fn default() -> ByHash<K> {
+        ByHash(BTreeSet::new())
+    }
+}
+
+impl<K: Copy + Ord> ByHash<K> {
+    fn entry(hash: K, live: &Arc<LiveSession>) -> (K, Option<Listed>) {
         (hash, Some(Listed(Arc::clone(live))))
     }
 
-    fn insert(&mut self, hash: UserHash, live: &Arc<LiveSession>) {
+    fn insert(&mut self, hash: K, live: &Arc<LiveSession>) {
         self.0.insert(ByHash::entry(hash, live));
     }
 
-    fn remove(&mut self, hash: UserHash, live: &Arc<LiveSession>) {
+    fn remove(&mut self, hash: K, live: &Arc<LiveSession>) {
         self.0.remove(&ByHash::entry(hash, live));
     }
 
-    fn contains(&self, hash: UserHash, live: &Arc<LiveSession>) -> bool {
+    fn contains(&self, hash: K, live: &Arc<LiveSession>) -> bool {
         self.0.contains(&ByHash::entry(hash, live))
     }
 
-    fn of(&self, hash: UserHash) -> impl Iterator<Item = &Arc<LiveSession>> {
+    fn of(&self, hash: K) -> impl Iterator<Item = &Arc<LiveSession>> {
         let behind = self.0.range((hash, None)..);
         let own = behind.take_while(move |(it, _)| *it == hash);
         own.filter_map(|(_, listed)| listed.as_ref().map(|it| &it.0))
@@ -98,50 +105,55 @@ struct AtBackend {
 /// The sessions of some user hashes.
 #[derive(Default)]
 struct Shard {
-    by_user: ByHash,
-    /// Only the login names that lead to another hash than their user's, as when an auth service names the mailbox.
-    by_name: ByHash,
+    by_user: ByHash<UserHash>,
+    /// Only the login names whose key is not their session's user hash: all where a domain has one hash, and those
+    /// for which an auth service names another mailbox.
+    by_name: ByHash<NameKey>,
+    /// Likewise the mailboxes that follow no rules for names.
+    by_fixed_mailbox: ByHash<NameKey>,
     by_backend: BTreeMap<BackendId, AtBackend>,
     by_protocol: [usize; SessionProtocol::COUNT],
-    /// Users with a session that has ended, but would not count as silent yet, and when that was last active.
+    /// Users and mailboxes with a session that has ended, but would not count as silent yet, and when that was last active.
     just_ended: ExpiringByUser<Mono>,
-    busiest_users: Leaders<UserHash>,
+    busiest_users: Leaders<NameKey>,
     /// The busiest clients, by the logins of each address in all shards.
     busiest_clients: Leaders<IpAddr>,
 }
 
-/// The hashes of [`LiveSession::login_names`].
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct NameHashes {
-    user: UserHash,
-    /// Without a typed name it is the session's own hash, which needs no entry.
-    typed: UserHash,
-}
-
 impl Shard {
-    /// Makes a session that is still here findable by the hashes of its login names.
-    fn set_names(&mut self, live: &Arc<LiveSession>, names: NameHashes) {
-        let user = live.about.hash;
+    /// Makes a session that is still here findable by the keys of its login names.
+    fn set_names(&mut self, live: &Arc<LiveSession>, names: NameKeys) {
+        let own = NameKey::of_user(live.about.hash);
         let typed = live.typed();
-        let was = NameHashes {
-            user: UserHash(live.name_hash.load(Relaxed)),
-            typed: typed.map_or(user, |typed| UserHash(typed.hash.load(Relaxed))),
+        let was = NameKeys {
+            user: NameKey(live.name_hash.load(Relaxed)),
+            typed: typed.map_or(own, |typed| NameKey(typed.hash.load(Relaxed))),
         };
-        if was == names || !self.by_user.contains(user, live) {
+        if was == names || !self.by_user.contains(live.about.hash, live) {
             return;
         }
         live.name_hash.store(names.user.0, Relaxed);
         if let Some(typed) = typed {
             typed.hash.store(names.typed.0, Relaxed);
         }
-        for hash in [was.user, was.typed] {
-            self.by_name.remove(hash, live);
+        for key in [was.user, was.typed] {
+            self.by_name.remove(key, live);
         }
-        for hash in [names.user, names.typed] {
-            if hash != user {
-                self.by_name.insert(hash, live);
+        for key in [names.user, names.typed] {
+            if key != own {
+                self.by_name.insert(key, live);
             }
         }
+    }
+
+    /// The sessions of one mailbox, and those of a user hash that equals its key.
+    fn of_mailbox(&self, key: NameKey) -> impl Iterator<Item = &Arc<LiveSession>> {
+        let leads_there = move |live: &&Arc<LiveSession>| {
+            live.about.follows_rules && live.name_hash.load(Relaxed) == key.0
+        };
+        (self.by_user.of(key.in_ring()))
+            .chain(self.by_name.of(key).filter(leads_there))
+            .chain(self.by_fixed_mailbox.of(key))
     }
 
     /// The sessions of one backend, or those of each.
@@ -150,49 +162,6 @@ impl Shard {
         self.by_backend
             .range((bound, bound))
             .map(|(_, all)| &all.listed)
-    }
-}
-
-/// How a name leads to a user hash.
-#[derive(Default)]
-pub(crate) struct Naming {
-    pub rules: Rules,
-    /// Counts the changes of the rules.
-    pub version: u32,
-    /// When the rules last changed.
-    pub since: Mono,
-    /// The template for user hashes. `None`: there is no mail proxy.
-    template: Option<Arc<Template>>,
-}
-
-impl Naming {
-    /// A name that is not UTF-8 counts as lists show it, which is how an operator will type it.
-    pub(crate) fn hash(&self, name: &[u8]) -> UserHash {
-        self.hash_of_mailbox(&self.mailbox(name))
-    }
-
-    fn hashes_of(&self, live: &LiveSession) -> NameHashes {
-        NameHashes {
-            user: self.hash(&live.about.user),
-            typed: self.typed_hash(live),
-        }
-    }
-
-    fn typed_hash(&self, live: &LiveSession) -> UserHash {
-        live.typed_name()
-            .map_or(live.about.hash, |name| self.hash(name))
-    }
-
-    fn mailbox(&self, name: &[u8]) -> Vec<u8> {
-        match name.is_ascii() {
-            true => self.rules.mailbox(name),
-            false => self.rules.mailbox(String::from_utf8_lossy(name).as_bytes()),
-        }
-    }
-
-    pub(crate) fn hash_of_mailbox(&self, mailbox: &[u8]) -> UserHash {
-        let hash = |template: &Arc<Template>| template.hash(mailbox, &mut Vec::new());
-        self.template.as_ref().map_or(UserHash(0), hash)
     }
 }
 
@@ -211,59 +180,76 @@ impl SessionIndex {
         self.shards[user.0 as usize % SHARDS].lock()
     }
 
+    /// The shards that may have the sessions of a user hash, or of a mailbox with this key.
+    fn shards_of(&self, key: NameKey) -> &[Mutex<Shard>] {
+        if self.naming().shares_hashes {
+            &self.shards
+        } else {
+            std::slice::from_ref(&self.shards[key.0 as usize % SHARDS])
+        }
+    }
+
     /// `hashed`: the mailbox of which the session has its user hash, if the caller knows it.
     pub(super) fn insert(&self, live: &Arc<LiveSession>, hashed: Option<&[u8]>) {
         let (about, naming) = (&live.about, self.naming());
-        let mailbox = naming.mailbox(&about.user);
-        let name = match hashed == Some(&mailbox) {
-            true => about.hash,
-            false => naming.hash_of_mailbox(&mailbox),
-        };
-        let names = NameHashes {
-            user: name,
-            typed: naming.typed_hash(live),
-        };
+        let names = naming.keys_of(live, hashed);
         let mut shard = self.shard(about.hash);
         shard.by_user.insert(about.hash, live);
         shard.by_protocol[about.protocol.index()] += 1;
         let backend = shard.by_backend.entry(about.backend).or_default();
         backend.listed.insert(Listed(Arc::clone(live)));
         backend.by_protocol[about.protocol.index()] += 1;
-        let of_user = match shard.busiest_users.count(about.hash) {
+        // New rules are stored before their shards are read: either this sees the rules, or they see the session.
+        let newest = self.naming();
+        match newest.version == naming.version {
+            true => shard.set_names(live, names),
+            false => shard.set_names(live, newest.keys_of(live, None)),
+        }
+        let key = naming.mailbox_key(live);
+        if !about.follows_rules && key != NameKey::of_user(about.hash) {
+            shard.by_fixed_mailbox.insert(key, live);
+        }
+        let of_mailbox = match shard.busiest_users.count(key) {
             Some(before) => before + 1,
-            None => shard.by_user.of(about.hash).count() as u32,
+            None => shard.of_mailbox(key).count() as u32,
         };
-        shard.busiest_users.update(about.hash, of_user);
+        shard.busiest_users.update(key, of_mailbox);
         if !about.protocol.is_task() {
             let client = network(about.client);
             shard
                 .busiest_clients
                 .update(client, self.logins_by_client.enter(client));
         }
-        // New rules are stored before their shards are read: either this sees the rules, or they see the session.
-        let newest = self.naming();
-        match newest.version == naming.version {
-            true => shard.set_names(live, names),
-            false => shard.set_names(live, newest.hashes_of(live)),
-        }
     }
 
     pub(super) fn remove(&self, live: &Arc<LiveSession>) {
         let about = &live.about;
+        let (own, key) = (
+            NameKey::of_user(about.hash),
+            self.naming().mailbox_key(live),
+        );
         let now = clock::mono();
         let mut shard = self.shard(about.hash);
-        if let Some(rest) = live.rest_of_action(now)
-            && shard.just_ended.get(about.hash, now) < Some(live.active())
-        {
-            shard
-                .just_ended
-                .insert(about.hash, live.active(), now, rest);
+        if let Some(rest) = live.rest_of_action(now) {
+            for user in [Some(own), (key != own).then_some(key)]
+                .into_iter()
+                .flatten()
+            {
+                if shard.just_ended.get(user.in_ring(), now) < Some(live.active()) {
+                    shard
+                        .just_ended
+                        .insert(user.in_ring(), live.active(), now, rest);
+                }
+            }
         }
-        let unindexed = NameHashes {
-            user: about.hash,
-            typed: about.hash,
+        let unindexed = NameKeys {
+            user: own,
+            typed: own,
         };
         shard.set_names(live, unindexed);
+        if key != own {
+            shard.by_fixed_mailbox.remove(key, live);
+        }
         shard.by_user.remove(about.hash, live);
         shard.by_protocol[about.protocol.index()] -= 1;
         if let Some(backend) = shard.by_backend.get_mut(&about.backend) {
@@ -273,8 +259,9 @@ impl SessionIndex {
                 shard.by_backend.remove(&about.backend);
             }
         }
-        if let Some(before) = shard.busiest_users.count(about.hash) {
-            shard.busiest_users.update(about.hash, before - 1);
+        if let Some(before) = shard.busiest_users.count(key) {
+            // New rules may have given the session this key.
+            shard.busiest_users.update(key, before.saturating_sub(1));
         }
         if !about.protocol.is_task() {
             let client = network(about.client);
@@ -291,18 +278,13 @@ impl SessionIndex {
     /// Says which names are one mailbox. New rules make the caller walk all sessions, without holding up their threads.
     pub(crate) fn set_name_rules(&self, rules: Rules, template: &Arc<Template>) {
         let (_renaming, old) = (self.renaming.write(), self.naming());
-        if old.rules == rules && old.template.is_some() {
+        if old.rules == rules && old.version > 0 {
             return;
         }
-        let naming = Arc::new(Naming {
-            rules,
-            version: old.version + 1,
-            since: clock::mono(),
-            template: Some(Arc::clone(template)),
-        });
+        let naming = Arc::new(old.next(rules, template));
         self.naming.store(Arc::clone(&naming));
         for live in self.all() {
-            let names = naming.hashes_of(&live);
+            let names = naming.keys_of(&live, None);
             self.shard(live.about.hash).set_names(&live, names);
         }
     }
@@ -351,15 +333,15 @@ impl SessionIndex {
         protocols
     }
 
-    /// A name of each of the `limit` user hashes with the most sessions.
+    /// A name of each of the `limit` mailboxes with the most sessions.
     pub(crate) fn users_with_most_sessions(&self, limit: usize) -> Vec<Box<[u8]>> {
         let mut leaders = Vec::new();
         for shard in &self.shards {
             let shard = shard.lock();
-            let named = |(hash, count)| {
+            let named = |(key, count)| {
                 Some((
                     Reverse(count),
-                    shard.by_user.of(hash).next()?.about.user.clone(),
+                    shard.of_mailbox(key).next()?.about.user.clone(),
                 ))
             };
             leaders.extend(shard.busiest_users.iter().filter_map(named));
@@ -409,42 +391,49 @@ impl SessionIndex {
         self.logins_by_client.estimate(network(client), self.len())
     }
 
-    /// How many sessions of a user hash pass `test`.
-    pub(crate) fn count(&self, user: UserHash, test: impl Fn(&LiveSession) -> bool) -> usize {
-        let shard = self.shard(user);
-        shard.by_user.of(user).filter(|live| test(live)).count()
+    /// Whether a session of a user hash passes `test`.
+    pub(crate) fn has(&self, user: UserHash, test: impl Fn(&LiveSession) -> bool) -> bool {
+        self.shard(user).by_user.of(user).any(|live| test(live))
     }
 
-    /// Whether each session of a user hash is in IDLE or has been silent for some seconds. Those count too that have ended
-    /// in this time: the client may be about to go on in another session. Tasks do not count.
+    /// Whether each session of a user hash or of a mailbox is in IDLE or has been silent for some seconds. Those count
+    /// too that have ended in this time: the client may be about to go on in another session. Tasks do not count.
     pub(crate) fn is_silent(&self, user: UserHash, now: Mono) -> bool {
-        let shard = self.shard(user);
-        let mut open = shard.by_user.of(user);
-        open.all(|live| live.about.protocol.is_task() || live.is_quiet(now, true))
-            && shard.just_ended.get(user, now).is_none()
+        let key = NameKey::of_user(user);
+        self.shards_of(key).iter().all(|shard| {
+            let shard = shard.lock();
+            let mut open = shard.of_mailbox(key);
+            open.all(|live| live.about.protocol.is_task() || live.is_quiet(now, true))
+                && shard.just_ended.get(user, now).is_none()
+        })
     }
 
-    /// What the sessions and tasks of a user hash are doing. The index knows no logins in progress.
+    /// What the sessions and tasks of a user hash or of a mailbox are doing. The index knows no logins in progress.
     pub(super) fn activity(&self, user: UserHash, has_login: bool, now: Mono) -> UserActivity {
         let mut activity = UserActivity {
             has_login,
             is_acting: !self.is_silent(user, now),
             ..UserActivity::default()
         };
-        for live in self.shard(user).by_user.of(user) {
-            let is_task = live.about.protocol.is_task();
-            activity.has_session |= !is_task;
-            activity.has_open_command |= live.is_busy();
-            activity.has_long_task |= is_task && !live.is_quiet(now, true);
+        let key = NameKey::of_user(user);
+        for shard in self.shards_of(key) {
+            for live in shard.lock().of_mailbox(key) {
+                let is_task = live.about.protocol.is_task();
+                activity.has_session |= !is_task;
+                activity.has_open_command |= live.is_busy();
+                activity.has_long_task |= is_task && !live.is_quiet(now, true);
+            }
         }
         activity
     }
 
-    /// How many logins a user hash has from an address, or from its /64.
-    pub(crate) fn count_from(&self, user: UserHash, client: IpAddr) -> usize {
-        self.count(user, |live| {
+    /// How many logins a mailbox has from an address, or from its /64.
+    pub(crate) fn count_from(&self, mailbox: MailboxId, client: IpAddr) -> usize {
+        let counts = |live: &&Arc<LiveSession>| {
             !live.about.protocol.is_task() && network(live.about.client) == network(client)
-        })
+        };
+        let shard = self.shard(mailbox.user);
+        shard.of_mailbox(mailbox.key).filter(counts).count()
     }
 
     /// Every session, in no order.
@@ -495,10 +484,15 @@ impl SessionIndex {
     /// The sessions that were placed by exactly this name, whichever name has logged in.
     fn of_spelling(&self, mailbox: &[u8]) -> Vec<Arc<LiveSession>> {
         let naming = self.naming();
-        let mut found = self.of_hash(naming.hash_of_mailbox(mailbox));
+        let MailboxId { user, key } = naming.id_of(mailbox);
+        let shard = self.shard(user);
+        let unknown = naming.unknown_mailbox().into_iter();
+        let unknown = unknown.flat_map(|key| shard.by_fixed_mailbox.of(key));
+        let mut found = Vec::from_iter(shard.of_mailbox(key).chain(unknown).cloned());
+        drop(shard);
         found.retain(|live| {
             let own = live.mailbox(&naming.rules);
-            own.is_empty() || own.eq_ignore_ascii_case(mailbox)
+            own.is_empty() && live.about.hash == user || own.eq_ignore_ascii_case(mailbox)
         });
         found
     }
@@ -534,10 +528,10 @@ impl SessionIndex {
 
     fn of_indexed_name(&self, name: &[u8]) -> Vec<Arc<LiveSession>> {
         let naming = self.naming();
-        let (rules, hash) = (&naming.rules, naming.hash(name));
-        let mut found = self.of_hash(hash);
+        let (rules, key) = (&naming.rules, naming.key(name));
+        let mut found = self.of_hash(key.in_ring());
         for shard in &self.shards {
-            found.extend(shard.lock().by_name.of(hash).cloned());
+            found.extend(shard.lock().by_name.of(key).cloned());
         }
         let mailbox = rules.mailbox(name);
         let is_meant = |user: &[u8]| {

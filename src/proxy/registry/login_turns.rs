@@ -10,6 +10,8 @@ use homing_core::{Mono, UserHash};
 use homing_mail::penalty::network;
 use parking_lot::{Mutex, MutexGuard};
 
+use super::mailbox_id::{MailboxId, NameKey};
+
 /// This many logins of one user from one network may wait for a backend. Mail clients open fewer at once. Those count
 /// too whose clients have gone: a circle would go on by them.
 const MOST: usize = 20;
@@ -19,7 +21,7 @@ const MOST_OF_MANY: usize = 10 * MOST;
 const PATIENCE: u64 = 5 * Mono::SECOND;
 
 /// Whose logins count together, and from where they come.
-type Source = (UserHash, IpAddr);
+type Source = (MailboxId, IpAddr);
 
 #[derive(Debug, Default)]
 struct Pending {
@@ -87,7 +89,7 @@ impl Turn {
     pub fn ask(
         &mut self,
         turns: &Arc<LoginTurns>,
-        (user, client, is_unlimited): (UserHash, IpAddr, bool),
+        (user, client, is_unlimited): (MailboxId, IpAddr, bool),
         now: Mono,
     ) -> Progress {
         let most = if is_unlimited { MOST_OF_MANY } else { MOST };
@@ -124,16 +126,17 @@ impl Turn {
 }
 
 impl LoginTurns {
-    /// Whether a login of this user is in progress, from any network.
+    /// Whether a login of this user hash is in progress, from any network.
     pub fn has_login(&self, user: UserHash) -> bool {
-        let first = (user, IpAddr::V4(Ipv4Addr::UNSPECIFIED));
+        let key = NameKey(0);
+        let first = (MailboxId { user, key }, IpAddr::V4(Ipv4Addr::UNSPECIFIED));
         let all = self.shard(first);
         let next = all.range(first..).next();
-        next.is_some_and(|(source, _)| source.0 == user)
+        next.is_some_and(|(source, _)| source.0.user == user)
     }
 
-    fn shard(&self, (user, _): Source) -> MutexGuard<'_, BTreeMap<Source, Pending>> {
-        self.0[user.0 as usize % SHARDS].lock()
+    fn shard(&self, (mailbox, _): Source) -> MutexGuard<'_, BTreeMap<Source, Pending>> {
+        self.0[mailbox.user.0 as usize % SHARDS].lock()
     }
 
     fn queue(self: &Arc<Self>, source: Source) -> Place {
@@ -172,7 +175,10 @@ impl Drop for Place {
 mod tests {
     use super::*;
 
-    const ANN: UserHash = UserHash(7);
+    const ANN: MailboxId = MailboxId {
+        user: UserHash(7),
+        key: NameKey(1),
+    };
 
     fn ask(turn: &mut Turn, turns: &Arc<LoginTurns>, client: &str, now: u64) -> Progress {
         turn.ask(turns, (ANN, client.parse().unwrap(), false), Mono(now))
@@ -199,6 +205,12 @@ mod tests {
         assert_eq!(busy, Progress::Begins, "it has its turn already");
         crowd.pop();
         assert_eq!(ask(&mut next, &turns, "2001:db8::2", 1), Progress::Begins);
+        let colleague = MailboxId {
+            key: NameKey(2),
+            ..ANN
+        };
+        let from = (colleague, "2001:db8::3".parse().unwrap(), false);
+        assert_eq!(Turn::default().ask(&turns, from, Mono(1)), Progress::Begins);
         let mut webmail = Turn::default();
         let from = (ANN, "2001:db8::3".parse().unwrap(), true);
         assert_eq!(webmail.ask(&turns, from, Mono(1)), Progress::Begins);

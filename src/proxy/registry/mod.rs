@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `session`, `owner` | one session, and who ends it |
 //! | `index`, `census` | the sessions by user, name and backend; who has the most |
+//! | `naming`, `mailbox_id` | from a name to its user hash, and to its mailbox |
 //! | `guard`, `tasks` | how a session enters and leaves; how a task does |
 //! | `logins`, `login_turns` | logins that have a backend; how many of one user may wait for it |
 //! | `places` | the user table, for the second look |
@@ -22,6 +23,8 @@ mod guard;
 mod index;
 pub(crate) mod login_turns;
 mod logins;
+mod mailbox_id;
+mod naming;
 mod owner;
 mod places;
 mod predecessor;
@@ -55,6 +58,7 @@ pub use index::SessionIndex;
 use login_turns::LoginTurns;
 pub(crate) use logins::LoginGuard;
 use logins::PendingLogins;
+pub(crate) use mailbox_id::MailboxId;
 pub(crate) use owner::SessionOwner;
 pub use places::UserPlaces;
 pub use predecessor::Predecessor;

@@ -185,12 +185,12 @@ pub struct Extras<'a> {
 struct KeptExtras {
     command: Option<Box<str>>,
     mailbox: Option<Box<[u8]>>,
-    typed: Option<Box<TypedName>>,
+    typed: Option<Box<IndexedName>>,
 }
 
 /// See [`Extras::typed_name`].
 #[derive(Debug)]
-pub(super) struct TypedName {
+pub(super) struct IndexedName {
     pub name: Box<[u8]>,
     /// As [`LiveSession::name_hash`].
     pub hash: AtomicU32,
@@ -215,7 +215,7 @@ pub struct LiveSession {
     pub(super) is_kicked: AtomicBool,
     /// The session's kick is graceful, for the [`GracefulEnd`] of this number. 0: it is not.
     graceful_end: AtomicU8,
-    /// The hash under which its name is indexed. It changes only under the lock of its shard.
+    /// The key under which its name is indexed. It changes only under the lock of its shard.
     pub(super) name_hash: AtomicU32,
     to_backend: AtomicU64,
     to_client: AtomicU64,
@@ -316,7 +316,7 @@ impl LiveSession {
         let command = extras.command.map(kept);
         let mailbox = extras.mailbox.filter(differs).map(Box::from);
         let typed = extras.typed_name.map(|name| {
-            Box::new(TypedName {
+            Box::new(IndexedName {
                 name: name.into(),
                 hash: AtomicU32::new(self.about.hash.0),
             })
@@ -341,7 +341,7 @@ impl LiveSession {
         self.extras.as_ref()?.mailbox.as_deref()
     }
 
-    pub(super) fn typed(&self) -> Option<&TypedName> {
+    pub(super) fn typed(&self) -> Option<&IndexedName> {
         self.extras.as_ref()?.typed.as_deref()
     }
 
@@ -358,7 +358,7 @@ impl LiveSession {
     /// The name by which its user is placed. Empty: it is not known.
     pub(crate) fn mailbox(&self, rules: &Rules) -> Cow<'_, [u8]> {
         match self.about.follows_rules {
-            true => rules.mailbox(&self.about.user).into(),
+            true => rules.mailbox(&self.about.user).into_bytes().into(),
             false => self.kept_mailbox().unwrap_or(&self.about.user).into(),
         }
     }

@@ -135,7 +135,11 @@ fn a_session_that_has_just_ended_is_no_silence() {
 fn a_login_in_progress_is_no_silence() {
     let registry = Registry::default();
     let mut turn = crate::registry::login_turns::Turn::default();
-    let source = (UserHash(7), "2001:db8::1".parse().unwrap(), false);
+    let source = (
+        super::MailboxId::of_user(UserHash(7)),
+        "2001:db8::1".parse().unwrap(),
+        false,
+    );
     turn.ask(&registry.login_turns, source, Mono(0));
     for test in [QuietTest::Silence, QuietTest::NoSession] {
         assert!(!registry.is_quiet(UserHash(7), test));
@@ -192,6 +196,42 @@ fn a_kick_goes_to_the_thread_that_has_the_session() {
 }
 
 #[test]
+fn mailboxes_that_share_the_hash_of_their_domain_are_kept_apart() {
+    let by_domain = Arc::new(Template::parse("%Ld", &|_| None).unwrap());
+    let registry = Arc::new(Registry::default());
+    let (sessions, rules) = (&registry.sessions, Rules::default());
+    sessions.set_name_rules(rules.clone(), &by_domain);
+    let user = by_domain.hash(b"@example.org", &mut Vec::new());
+    let id = |name: &str| super::MailboxId::new(&rules.mailbox(name.as_bytes()), user, &by_domain);
+    let now = clock::mono();
+    let enter = |about| registry.enter((0, 1), about, "SID", now);
+    let [ann, _second, ben] = ["Ann@example.org", "ann@example.org", "ben@example.org"]
+        .map(|name| enter(about(name, user.0, 1)));
+    let named_by_auth = enter(SessionInfo {
+        follows_rules: false,
+        ..about("ben@example.org", user.0, 1)
+    });
+    let _third = enter(about("ann@example.org", user.0, 1));
+    let count = |name| sessions.count_from(id(name), ann.live().about.client);
+    let names = ["ann@example.org", "ben@example.org", "cleo@example.org"];
+    assert_eq!(names.map(count), [3, 2, 0]);
+    let suspended = |name: &str| registry.count_sessions(EndSessions::Suspended(name.as_bytes()));
+    assert_eq!(names.map(suspended), [3, 2, 0]);
+    assert_eq!(sessions.users_with_most_sessions(5).len(), 2);
+
+    ben.set_activity(Activity::Idle);
+    named_by_auth.set_activity(Activity::Idle);
+    let is_silent = |name| registry.is_quiet(id(name).key.in_ring(), QuietTest::Silence);
+    assert_eq!(names.map(is_silent), [false, true, true]);
+    assert!(
+        !registry.is_quiet(user, QuietTest::Silence),
+        "a move takes all"
+    );
+    drop((ben, named_by_auth));
+    assert_eq!(names.map(count), [3, 0, 0]);
+}
+
+#[test]
 fn a_customer_has_all_addresses_of_its_network() {
     let registry = Arc::new(Registry::default());
     let client = |text: &str| text.parse::<IpAddr>().expect("an address");
@@ -201,7 +241,11 @@ fn a_customer_has_all_addresses_of_its_network() {
     };
     let _all = ["2001:db8::1", "2001:db8::2", "2001:db8:0:1::1", "192.0.2.7"]
         .map(|text| registry.enter((0, 1), from(text), "SID", Mono(5)));
-    let count = |text| registry.sessions.count_from(UserHash(7), client(text));
+    let count = |text| {
+        registry
+            .sessions
+            .count_from(super::MailboxId::of_user(UserHash(7)), client(text))
+    };
     assert_eq!(count("2001:db8::3"), 2);
     assert_eq!(count("::ffff:192.0.2.7"), 1);
     assert_eq!(count("192.0.2.8"), 0);

@@ -67,7 +67,7 @@ impl Relay {
         let live = self.entered.live();
         if !live.is_idling() {
             let registry = &context.link.registry;
-            let user = live.about.hash;
+            let user = registry.sessions.naming().mailbox_key(live).in_ring();
             if !live.is_quiet(now, true) || !registry.sessions.is_silent(user, now) {
                 return GracefulStep::GoOn;
             }

@@ -33,9 +33,6 @@ impl Relay {
     pub(super) fn observe_login(&mut self, context: &SessionContext<'_>) {
         let link = context.link;
         let live = self.entered.live();
-        link.proxy
-            .traffic
-            .note_spelling(live, &link.registry.sessions, context.now);
         self.trace = SessionTrace::of(live, &link.proxy.traces, &link.registry, context.now);
         self.count_traffic(1, context);
     }

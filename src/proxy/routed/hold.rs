@@ -6,7 +6,7 @@ use std::time::Duration;
 use homing_core::failures::{Reason, Trouble};
 use homing_core::{Mono, UserKey};
 use homing_mail::dovecot::passdb::Found;
-use homing_mail::name::Rules;
+use homing_mail::name::{MailboxName, Rules};
 use homing_mail::routed::{FailureSource, Target, Wanted};
 use homing_os::clock::nanos;
 use homing_wire::home::HomeFault;
@@ -74,7 +74,7 @@ impl Hold {
     }
 
     /// The user's name, which the passdb may have changed, and the mailbox by which the user is placed.
-    pub fn user_and_mailbox(&self, names: &Rules) -> (&[u8], Vec<u8>) {
+    pub fn user_and_mailbox(&self, names: &Rules) -> (&[u8], MailboxName) {
         match self.found.user.is_empty() {
             true => (&self.wanted.user, names.mailbox(&self.wanted.user)),
             false => (&self.found.user, names.without_master(&self.found.user)),

@@ -9,7 +9,7 @@ use homing_dial::backend::FENCED;
 use homing_mail::check::Route;
 use homing_mail::dovecot::passdb::Found;
 use homing_mail::log::Level;
-use homing_mail::name::split_detail;
+use homing_mail::name::{TypedName, split_detail};
 use homing_mail::routed::{Event, FailureSource, HoldId, Outcome, Place, Target, Unplaced, Wanted};
 use homing_mail::session::Destination;
 use homing_os::clock::nanos;
@@ -187,7 +187,10 @@ impl Client {
         let hash = env.placement.key(&mailbox).hash;
         let wanted = home_gate::Wanted {
             mailbox: &mailbox,
-            typed: found.user.is_empty().then_some(user),
+            typed: found.user.is_empty().then_some(TypedName {
+                text: user,
+                rules: &self.service.names,
+            }),
             tag: &found.tag,
             is_fixed: found.route.backend.is_some(),
         };

@@ -166,16 +166,11 @@ impl Client {
         outcome: Outcome,
         env: &RoutedContext<'_>,
     ) {
-        let (registry, protocol) = (&env.link.registry, self.service.spec.protocol);
+        let protocol = self.service.spec.protocol;
         let mut counts = TrafficCounts::default();
         let party = match (outcome, hold.held()) {
             (Outcome::Ok, Some(held)) if protocol == RoutedProtocol::Lmtp => {
                 counts.deliveries = 1;
-                env.link.proxy.traffic.note_spelling(
-                    held.session.live(),
-                    &registry.sessions,
-                    env.now,
-                );
                 Party::of_session(&held.session.live().about)
             }
             (Outcome::Ok, _) => return,
@@ -205,7 +200,7 @@ impl Client {
         let traces = &env.link.proxy.traces;
         if traces.is_any_active(env.now) {
             let connection = TracedConnection {
-                mailbox: self.service.names.mailbox(&hold.wanted.user),
+                mailbox: self.service.names.mailbox(&hold.wanted.user).into_bytes(),
                 session: self.context.origin.session.to_string(),
                 protocol: self.service.spec.protocol.name(),
                 client: self.context.origin.client.ip(),

@@ -42,7 +42,7 @@ impl Traces {
             .naming()
             .rules
             .mailbox(command.user.as_bytes());
-        let batch = self.read(command, mailbox, clock::mono())?;
+        let batch = self.read(command, mailbox.into_bytes(), clock::mono())?;
         for live in registry
             .sessions
             .of_name(command.user.as_bytes())

@@ -41,7 +41,7 @@ impl SessionTrace {
             Box::new(SessionTrace {
                 traces: Arc::clone(traces),
                 connection: TracedConnection {
-                    mailbox,
+                    mailbox: mailbox.into_bytes(),
                     session: live.position.id.to_string(),
                     protocol: protocol.name(),
                     client: about.client,

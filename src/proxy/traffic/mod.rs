@@ -8,13 +8,11 @@
 //! | `thread_traffic` | the counts of one thread |
 //! | `heaviest` | a bounded table of users or addresses |
 //! | `deliveries` | the last deliveries |
-//! | `spellings` | mailboxes with and without a domain |
 //! | `report` | the sum of all threads, and the metrics |
 
 mod deliveries;
 mod heaviest;
 mod report;
-mod spellings;
 mod thread_traffic;
 
 use std::net::IpAddr;
@@ -27,7 +25,6 @@ use homing_wire::traffic::{DeliveryRow, TrafficCounts};
 use parking_lot::Mutex;
 
 use self::deliveries::RecentDeliveries;
-use self::spellings::SpellingExamples;
 use self::thread_traffic::ThreadTraffic;
 use crate::registry::{SessionInfo, SessionProtocol};
 
@@ -66,7 +63,6 @@ struct Stripe {
 #[derive(Debug)]
 pub struct Traffic {
     stripes: [CachePadded<Mutex<Stripe>>; STRIPES],
-    spellings: SpellingExamples,
     started: Mono,
 }
 
@@ -74,7 +70,6 @@ impl Default for Traffic {
     fn default() -> Traffic {
         Traffic {
             stripes: Default::default(),
-            spellings: SpellingExamples::default(),
             started: clock::mono(),
         }
     }

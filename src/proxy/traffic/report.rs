@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use homing_core::Mono;
 use homing_core::ip_text::ip_text;
 use homing_mail::log::shown;
+use homing_mail::name::MailboxName;
 use homing_os::clock;
 use homing_wire::identity::BackendId;
 use homing_wire::metrics::{BACKENDS_MAX, Exposition, Kind};
@@ -59,7 +60,7 @@ impl Traffic {
             &users,
             busiest.iter().map(|name| naming.rules.mailbox(name)),
         );
-        let user_row = |(mailbox, recent): (Vec<u8>, _)| ConsumerTraffic {
+        let user_row = |(mailbox, recent): (MailboxName, _)| ConsumerTraffic {
             name: shown(&mailbox),
             sessions: index.count_logins_of(&mailbox),
             recent,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use homing_core::{Mono, UserHash};
+use homing_mail::name::MailboxName;
 use homing_wire::upgrade::{MailboxAnswer, MailboxQuestion, PlaceAnswer};
 
 use crate::placement::Placement;
@@ -55,7 +56,7 @@ impl OpenQuestion {
         } = &self.question;
         let wanted = Wanted {
             typed: None,
-            mailbox,
+            mailbox: &MailboxName::normalised(mailbox.as_slice()),
             tag: &place.tag,
             is_fixed: *is_fixed,
         };

@@ -11,19 +11,25 @@ use super::error::SetupError;
 
 /// Longest file of aliases: some millions of them.
 const MAX_ALIASES: u64 = 256 << 20;
+/// What Dovecot's manual and nearly all sites have between a user and a master user.
+const USUAL_SEPARATOR: char = '*';
 
 /// Which names are one mailbox.
 ///
 /// # Errors
 /// The file of aliases cannot be used: which line is wrong, and what would be right.
 pub fn names(settings: &Config) -> Result<Rules, SetupError> {
-    let separator = settings.auth_master_user_separator;
+    let is_separator_assumed = !settings.has_master_user_separator;
+    let separator = settings.auth_master_user_separator.map(char::from);
     let rules = Rules {
         default_domain: settings.auth_default_domain.clone(),
-        master_separator: separator.map(char::from),
+        master_separator: separator.or(is_separator_assumed.then_some(USUAL_SEPARATOR)),
+        is_separator_assumed,
         detail_delimiters: settings.recipient_delimiter.clone(),
         translation: settings.auth_username_translation.clone(),
         aliases: Arc::default(),
+        // Dovecot's directors hash each spelling as it is, and can be only in a ring without TLS.
+        joins_international_domains: !settings.has_ring_port() || settings.has_ring_tls(),
         refuses_master_logins: !settings.mail_master_logins,
     };
     let Some(file) = settings

@@ -112,6 +112,7 @@ pub(crate) fn resolve(
     own_backends::resolve(own, &mut s, network, problems);
     role::follow_master(&mut s, &document.listeners, sockets, problems);
     s.has_lmtp_backend_timeout = document.place(key::lmtp_backend_timeout).is_some();
+    s.has_master_user_separator = document.place(key::auth_master_user_separator).is_some();
     s.has_move_limit = document.place(key::director_max_parallel_moves).is_some();
     s.has_usual_checks = s.health_checks.is_empty();
     mail::check_backend_tls(document, &s, problems);

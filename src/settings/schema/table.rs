@@ -44,6 +44,8 @@ macro_rules! declare_settings {
             pub has_lmtp_backend_timeout: bool,
             /// The file sets `director_max_parallel_moves`, which then also limits the moves of users who wait.
             pub has_move_limit: bool,
+            /// The file sets `auth_master_user_separator`, if only to nothing.
+            pub has_master_user_separator: bool,
             /// The file does not set `state_path`. A start drops the default if it cannot be written.
             pub has_default_state_path: bool,
             /// The renamed settings that the file has under their older names.
@@ -97,6 +99,7 @@ macro_rules! declare_settings {
                     has_usual_checks: false,
                     has_lmtp_backend_timeout: false,
                     has_move_limit: false,
+                    has_master_user_separator: false,
                     has_default_state_path: true,
                     older_names: Vec::new(),
                     listener_tables: 0,

@@ -83,7 +83,7 @@ impl FormerNames {
         let typed = typed.iter().map(Vec::as_slice).chain([name]);
         typed
             .map(|typed| self.rules.mailbox(typed))
-            .filter(|mailbox| mailbox != name)
+            .filter(|mailbox| **mailbox != *name)
             .map(|mailbox| Box::<[u8]>::from(home_key(&mailbox)))
             .filter(|key| **key != *home_key(name))
             .collect()

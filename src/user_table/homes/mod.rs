@@ -6,9 +6,11 @@
 //! | `search` | the way of one login, delivery or lookup through the gate |
 //! | `questions` | what searches ask the ring, and what other proxies have asked lately |
 //! | `unconfirmed` | the earlier maps and rules by which the other of two proxies may still go |
+//! | `bare_domains` | lines of the map and of the alias file that have a login's domain as a user's name |
 //! | `waiting` | searches that wait for the next snapshot |
 //! | `former_names`, `renaming` | records that were made under other rules for names; what they mean for the gate |
 
+mod bare_domains;
 mod former_names;
 mod questions;
 mod renaming;
@@ -26,11 +28,14 @@ use std::sync::{Arc, OnceLock};
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 
+pub use bare_domains::BareDomain;
+use bare_domains::BareDomains;
 pub use former_names::FormerNames;
 use homing_core::home_records::HomeRecord;
-use homing_core::homes::{MapAgreement, MissingRecords};
+use homing_core::homes::{AliasAgreement, MapAgreement, MissingRecords};
 use homing_core::records::RecordKind;
 use homing_core::snapshot::Snapshot;
+use homing_mail::export::BareNames;
 use homing_mail::name::home_key;
 use homing_wire::home::MapLine;
 use questions::Questions;
@@ -81,6 +86,11 @@ pub trait UserMap: Send + Sync {
     /// Whether it declares that it is wrong without the home records.
     fn requires_records(&self) -> bool {
         false
+    }
+
+    /// The names that may be domains without their `@`. `None`: the map has no lines.
+    fn bare_names(&self) -> Option<&BareNames> {
+        None
     }
 
     /// A checksum for each group of its lines. Empty: it has no lines.
@@ -138,6 +148,8 @@ impl dyn UserMap + '_ {
 pub struct Homes {
     map: ArcSwapOption<Arc<dyn UserMap>>,
     has_map: AtomicBool,
+    alias_digest: AtomicU64,
+    bare_domains: BareDomains,
     generation: AtomicU64,
     questions: Mutex<Questions>,
     /// Counts the tags that proxies have announced, so that most searches need not take the lock.
@@ -158,6 +170,8 @@ impl Homes {
     /// Puts a map in force. Searches under way begin again, and the ring compares the digests.
     pub fn set_map(&self, map: Option<Arc<dyn UserMap>>) {
         let has_map = map.is_some();
+        let bare_names = map.as_ref().and_then(|map| map.bare_names());
+        self.bare_domains.set_map(bare_names);
         let old = self.change(|| {
             let old = self.map.swap(map.map(Arc::new));
             self.has_map.store(has_map, Ordering::SeqCst);
@@ -188,12 +202,25 @@ impl Homes {
         self.generation.load(Ordering::SeqCst)
     }
 
+    /// The digest of the aliases in force.
+    #[inline]
+    pub fn alias_digest(&self) -> u64 {
+        self.alias_digest.load(Ordering::SeqCst)
+    }
+
+    /// Whether all proxies are known to have the aliases in force.
+    #[inline]
+    fn has_common_aliases(&self, snapshot: &Snapshot) -> bool {
+        snapshot.homes.aliases == AliasAgreement::On(self.alias_digest())
+    }
+
     /// Whether every search would return its given tag at once. Then none is needed.
     #[inline]
     pub fn is_idle(&self, snapshot: &Snapshot) -> bool {
         !self.has_map.load(Ordering::Relaxed)
             && !self.has_unconfirmed_change()
             && snapshot.homes.maps == MapAgreement::Agree
+            && self.has_common_aliases(snapshot)
             && snapshot.records.count(RecordKind::Suspension) == 0
     }
 

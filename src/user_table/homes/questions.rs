@@ -98,6 +98,13 @@ impl Homes {
         }
     }
 
+    /// For the ring: whether this proxy's aliases give the question's name another mailbox.
+    pub fn has_other_mailbox(&self, question: &HomeQuestion) -> bool {
+        question.name.as_ref().is_some_and(|asked| {
+            *self.former_names().rules().resolve(asked.name.clone()) != *question.mailbox
+        })
+    }
+
     /// For the ring: whether this proxy's map gives another answer. If not, searches that have found another tag
     /// begin again. The caller looks for sessions afterwards, so either it sees a login or the login sees this.
     pub fn disputes(

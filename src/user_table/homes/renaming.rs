@@ -1,6 +1,7 @@
 //! New rules for names lift no suspension and no home record (docs/guides/home-records.md, new names).
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
@@ -50,7 +51,14 @@ impl UserTable {
         let mut followed = renaming.followed.lock();
         let latest = followed.get_or_insert(snapshot);
         names.follow(&latest.records, &latest.home_records);
-        let old = self.homes.change(|| renaming.names.swap(Arc::new(names)));
+        self.homes
+            .bare_domains
+            .set_aliases(rules.aliases.bare_names());
+        let old = self.homes.change(|| {
+            let digest = rules.aliases.digest();
+            self.homes.alias_digest.store(digest, Ordering::SeqCst);
+            renaming.names.swap(Arc::new(names))
+        });
         // The ring thread need not wait while the old names are freed.
         drop(followed);
         drop(old);

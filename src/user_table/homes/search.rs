@@ -7,16 +7,16 @@ use std::sync::atomic::Ordering;
 use super::questions::AnswerSlot;
 use super::{Homes, MapFailure, MapResult, UserMap, Wake};
 use crate::UserTable;
-use homing_core::homes::{HomeVerdict, MapAgreement, NO_MAP, Unsupported};
+use homing_core::homes::{AliasAgreement, HomeVerdict, MapAgreement, NO_MAP, Unsupported};
 use homing_core::records::{Record, RecordKind};
 use homing_core::snapshot::Snapshot;
 use homing_core::suspension::is_brief;
 use homing_core::users::shard_of;
 use homing_core::{Mono, UserHash};
-use homing_mail::name::other_spellings;
+use homing_mail::name::{MailboxName, TypedName, other_spellings};
 use homing_os::clock;
 use homing_wire::home::{HomeFailure, HomeFault};
-use homing_wire::ring::{HomeQuestion, Objection};
+use homing_wire::ring::{AskedName, HomeQuestion, Objection};
 
 /// How long a search waits for the end of a migration's suspension, in nanoseconds. Mail clients give up after a minute.
 pub const MIGRATION_WAIT: u64 = 30 * Mono::SECOND;
@@ -43,6 +43,10 @@ pub enum HomeRefusal {
     Suspended,
     /// The maps of two proxies give different answers for this user.
     Disputed,
+    /// Two proxies take this name for different mailboxes.
+    NameDisputed,
+    /// The name has no domain, and the settings do not say what that means.
+    NoDomain,
     /// The other of two proxies is out of reach, and may give the user another mailbox or home.
     ChangedInSplit,
     /// The user's home has changed, and this ring cannot end the sessions at the old one.
@@ -57,6 +61,15 @@ impl fmt::Display for HomeRefusal {
             HomeRefusal::Suspended => f.write_str("the user is suspended"),
             HomeRefusal::Disputed => f.write_str(
                 "the user_map of another proxy differs for this user: give all proxies the same map",
+            ),
+            HomeRefusal::NameDisputed => f.write_str(
+                "another proxy takes this name for another mailbox: give all proxies the same username_alias_file and \
+                 the same release",
+            ),
+            HomeRefusal::NoDomain => f.write_str(
+                "the name has no domain, so its mailbox could be on two backends. Set auth_default_domain if the \
+                 backends add a domain, director_username_hash = \"%Ln\" if they drop every domain, or \
+                 distinct_domainless_names = true if it is a mailbox of its own",
             ),
             HomeRefusal::ChangedInSplit => f.write_str(
                 "the user's home or alias has changed, and the other proxy may still serve the old one: bring that \
@@ -75,7 +88,10 @@ impl From<HomeRefusal> for HomeFailure {
             HomeRefusal::NoHome => HomeFault::NoHome,
             HomeRefusal::MapFailed(_) => HomeFault::MapFailed,
             HomeRefusal::Suspended => HomeFault::Suspended,
-            HomeRefusal::Disputed | HomeRefusal::ChangedInSplit => HomeFault::Disputed,
+            HomeRefusal::Disputed | HomeRefusal::NameDisputed | HomeRefusal::ChangedInSplit => {
+                HomeFault::Disputed
+            }
+            HomeRefusal::NoDomain => HomeFault::NoDomain,
             HomeRefusal::Unsupported(_) => HomeFault::Unsupported,
         };
         let why = refusal.to_string();
@@ -113,7 +129,9 @@ enum SearchStep {
 /// The caller polls before it chooses a backend, and again when its session is in the registry. So either a suspension
 /// or a change of the home finds the session, or the second poll sees the change.
 pub struct HomeSearch {
-    mailbox: Box<[u8]>,
+    mailbox: MailboxName,
+    /// What was typed, once other proxies may take it for another mailbox.
+    name: Option<AskedName>,
     hash: UserHash,
     /// The tag that was found. `None`: the user has no home.
     tag: Option<Box<[u8]>>,
@@ -131,9 +149,10 @@ pub struct HomeSearch {
 
 impl HomeSearch {
     /// `given`: the tag of an auth service, which wins. Empty: it has named none.
-    pub fn new(mailbox: &[u8], hash: UserHash, given: &[u8], wake: Wake) -> HomeSearch {
+    pub fn new(mailbox: MailboxName, hash: UserHash, given: &[u8], wake: Wake) -> HomeSearch {
         HomeSearch {
-            mailbox: mailbox.into(),
+            mailbox,
+            name: None,
             hash,
             tag: Some(given.into()),
             is_from_map: given.is_empty(),
@@ -172,15 +191,22 @@ impl HomeSearch {
     /// As [`HomeSearch::poll`]. `typed`: the name from which the rules for names have made the mailbox.
     pub fn poll_as(
         &mut self,
-        typed: Option<&[u8]>,
+        typed: Option<TypedName<'_>>,
         table: &UserTable,
         snapshot: &Snapshot,
         now: Mono,
     ) -> HomeStatus<'_> {
-        let progress = if typed.is_some_and(|typed| table.homes.has_new_alias(typed)) {
-            self.await_partner(table, snapshot)
-        } else {
+        if let Some(typed) = typed.filter(|_| self.name.is_none())
+            && (!table.homes.has_common_aliases(snapshot) || typed.is_respelled(&self.mailbox))
+        {
+            self.name = typed.question(&self.mailbox);
+        }
+        let progress = if !typed.is_some_and(|typed| table.homes.has_new_alias(typed.text)) {
             self.advance(table, snapshot, now)
+        } else if snapshot.homes.aliases == AliasAgreement::Differ && snapshot.half.is_none() {
+            Err(HomeRefusal::NameDisputed)
+        } else {
+            self.await_partner(table, snapshot)
         };
         let status = match progress {
             Ok(false) => return HomeStatus::Pending,
@@ -266,7 +292,7 @@ impl HomeSearch {
                 false => SearchStep::Passed,
             };
         }
-        let is_clear = self.follow_ring(table, now)?;
+        let is_clear = self.follow_ring(table, snapshot, now)?;
         if is_clear && self.has_new_home(homes, snapshot) {
             return self.await_partner(table, snapshot);
         }
@@ -362,7 +388,12 @@ impl HomeSearch {
         Ok(SearchStep::AskingMap(slot))
     }
 
-    fn follow_ring(&mut self, table: &UserTable, now: Mono) -> Result<bool, HomeRefusal> {
+    fn follow_ring(
+        &mut self,
+        table: &UserTable,
+        snapshot: &Snapshot,
+        now: Mono,
+    ) -> Result<bool, HomeRefusal> {
         let SearchStep::AskingRing(slot) = &self.step else {
             return Ok(true);
         };
@@ -374,6 +405,11 @@ impl HomeSearch {
                 self.step = SearchStep::Cleared;
                 Ok(true)
             }
+            Some(Some(HomeVerdict::Disputed))
+                if self.name.is_some() && snapshot.homes.maps == MapAgreement::Agree =>
+            {
+                Err(HomeRefusal::NameDisputed)
+            }
             Some(Some(HomeVerdict::Disputed)) => Err(HomeRefusal::Disputed),
             Some(Some(HomeVerdict::Unsupported(why))) => Err(HomeRefusal::Unsupported(*why)),
             Some(None) => {
@@ -383,7 +419,7 @@ impl HomeSearch {
         }
     }
 
-    /// Whether another proxy may give another tag, or may have sessions of the user at one.
+    /// Whether another proxy may give another mailbox or tag, or may have sessions of the user at one.
     fn needs_ring(
         &self,
         map: Option<&dyn UserMap>,
@@ -391,6 +427,11 @@ impl HomeSearch {
         snapshot: &Snapshot,
         now: Mono,
     ) -> bool {
+        let is_in_doubt =
+            |asked: &AskedName| asked.is_respelled || !table.homes.has_common_aliases(snapshot);
+        if self.name.as_ref().is_some_and(is_in_doubt) {
+            return true;
+        }
         let digest = map.map_or(NO_MAP, UserMap::digest);
         let agree = snapshot.homes.maps == MapAgreement::Agree && snapshot.homes.digest == digest;
         if self.is_from_map && !agree {
@@ -417,6 +458,7 @@ impl HomeSearch {
             mailbox: self.mailbox.to_vec(),
             tag: self.tag.as_deref().map(<[u8]>::to_vec),
             is_from_map: self.is_from_map,
+            name: self.name.clone(),
             objection: Objection::None,
         }
     }

@@ -109,7 +109,12 @@ impl Proxy {
 }
 
 fn search(mailbox: &str, given: &str) -> HomeSearch {
-    HomeSearch::new(mailbox.as_bytes(), HASH, given.as_bytes(), Arc::new(|| ()))
+    HomeSearch::new(
+        homing_mail::name::MailboxName::normalised(mailbox),
+        HASH,
+        given.as_bytes(),
+        Arc::new(|| ()),
+    )
 }
 
 #[test]
@@ -140,6 +145,7 @@ fn a_slow_login_does_not_begin_at_the_old_tag() {
             mailbox: b"ann".to_vec(),
             tag: Some(b"new".to_vec()),
             is_from_map: true,
+            name: None,
             objection: Objection::None,
         };
         assert!(

@@ -12,7 +12,7 @@ pub enum RingLevel {
     TooOld = 1,
     /// The level of release 1.4.0.
     V20 = 20,
-    /// The level of release 2.0.0: GOODBYE, MAY-LEAVE, halves and saved removals.
+    /// The level of release 2.0.0: GOODBYE, MAY-LEAVE, halves, saved removals, and names in HOMES.
     V21 = 21,
 }
 

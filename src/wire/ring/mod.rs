@@ -42,7 +42,8 @@ pub use error::{RingError, Verdict};
 pub use evacuation::{EvacuationLine, MoveRequest};
 pub use home_records::{HomeLine, HomeSums, MAX_HOME_TAG, SUMS_PER_LINE, SumsOf};
 pub use homes::{
-    HomeQuestion, HomesRound, MAX_RECORD_KEY, Objection, ROOM_FOR_QUESTIONS, RecordLine,
+    AliasComparison, AskedName, HomeQuestion, HomesRound, MAX_RECORD_KEY, Objection,
+    ROOM_FOR_ALIASES, ROOM_FOR_QUESTIONS, RecordLine,
 };
 pub use level::RingLevel;
 pub use locate::{LocatePoll, LocateVotes};

@@ -215,7 +215,7 @@ impl Command<'_> {
             Command::Evacuation(line) => line.push(out),
             Command::Pace(question) => question.push(out),
             Command::Record(line) => line.push(out),
-            Command::Homes(round) => round.push(out),
+            Command::Homes(round) => round.push(versions.level, out),
             Command::Home(line) => line.push(out),
             Command::HomeSums(sums) => sums.push(out),
             Command::Login(line) => line.push(out),

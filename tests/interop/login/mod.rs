@@ -16,6 +16,7 @@ pub mod password_test;
 pub mod postfix_beside_dovecot;
 pub mod refusals;
 pub mod slow_phones;
+pub mod spellings;
 pub mod support_desk;
 pub mod tags;
 pub mod user_names;

@@ -21,7 +21,7 @@ use super::seat::Seat;
 use super::service;
 use super::site::Site;
 use super::supervised::{self, Supervised};
-use crate::standalone::homing::PLAIN_RING;
+use crate::standalone::homing::{PLAIN_RING, distinct_names_for};
 
 const START_LIMIT: Duration = PATIENCE;
 const DUMP_LIMIT: Duration = PATIENCE;
@@ -479,6 +479,7 @@ fn homing_settings(spec: &DirectorSpec, admin: &Path) -> String {
         service_settings(spec),
         spec.in_ring(&Seat::homing_settings),
         user,
+        distinct_names_for(&spec.director_settings).to_owned(),
         kick_services(spec),
         format!("auth_login_path = \"{}\"\n", spec.auth_login.display()),
         format!("auth_userdb_path = \"{}\"\n", spec.auth_userdb.display()),

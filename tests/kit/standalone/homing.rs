@@ -16,6 +16,28 @@ pub use crate::HOMING as PROGRAM;
 
 /// The line that a ring without a secret or certificates needs.
 pub const PLAIN_RING: &str = "director_ring_tls_required = false\n";
+/// The line that a site needs whose users have names without a domain, as those of most tests have.
+pub const DISTINCT_NAMES: &str = "distinct_domainless_names = true\n";
+
+/// [`DISTINCT_NAMES`] for settings that have a listener for mail and lack that setting. Otherwise nothing.
+pub fn distinct_names_for(settings: &str) -> &'static str {
+    const MAIL: [&str; 7] = [
+        "imap",
+        "pop3",
+        "submission",
+        "sieve",
+        "lmtp",
+        "doveadm",
+        "quota",
+    ];
+    let mut types = settings.lines().filter(|line| line.starts_with("type = "));
+    let serves_mail = types.any(|line| MAIL.iter().any(|kind| line.contains(kind)));
+    if serves_mail && !settings.contains("distinct_domainless_names") {
+        DISTINCT_NAMES
+    } else {
+        ""
+    }
+}
 
 /// A directory with settings; nothing runs yet.
 pub struct Site {
@@ -137,6 +159,7 @@ impl Site {
         for (key, value) in &self.settings {
             writeln!(text, "{key} = {value}").unwrap();
         }
+        text += distinct_names_for(&format!("{text}{}", self.more));
         if self.alone {
             return text + &self.more;
         }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use homing_kit::imap_backend::{Backend, OFFER};
 use homing_kit::standalone::client::Client;
-use homing_kit::standalone::homing::{PLAIN_RING, open_to_all, run, without_root};
+use homing_kit::standalone::homing::{DISTINCT_NAMES, PLAIN_RING, open_to_all, run, without_root};
 use homing_kit::standalone::secret_files;
 use nix::sys::signal::Signal;
 use rcgen::{CertificateParams, KeyPair};
@@ -81,7 +81,8 @@ impl Released {
             .listen_unix("admin", "admin");
         open_to_all(&site);
         put(&released(), &site.path("homing"));
-        fs::write(&file, site.text().replace(PLAIN_RING, "")).unwrap();
+        let text = site.text().replace(PLAIN_RING, "");
+        fs::write(&file, text.replace(DISTINCT_NAMES, "")).unwrap();
         secret_files::write(&secret, &"0123456789abcdef".repeat(4));
         let command = Released::command(&site);
         let line = Line::start_with(site, command);
@@ -177,7 +178,7 @@ fn the_release_serves_after_each_step_and_is_then_taken_over() {
             taken += 1;
         }
     }
-    assert_eq!(taken, 4, "{printed}");
+    assert_eq!(taken, 5, "{printed}");
     let (status, said) = site.run_todays("check --upgrade");
     assert_eq!(status, 0, "{said}");
 

@@ -234,3 +234,81 @@ fn point_to_new_file(link: &Path, name: &str) {
     std::os::unix::fs::symlink(file, &new_link).unwrap();
     fs::rename(new_link, link).unwrap();
 }
+
+#[test]
+fn master_logins_and_international_domains_need_no_setting() {
+    let stage = Stage::start(lone);
+    for number in 0..8 {
+        let [ascii, others @ ..] = [
+            "xn--bcher-kva.example",
+            "bücher.example",
+            "xn--bcher-kva.example*master",
+        ]
+        .map(|rest| {
+            let plain = base64(format!("\0u{number}@{rest}\0secret"));
+            let (mut client, _) = Client::connect(stage.imap);
+            client.ask(&format!("a AUTHENTICATE PLAIN {plain}"))
+        });
+        // The response ends with the backend's number.
+        assert!(
+            ascii.starts_with("a OK") && ascii.contains(" at "),
+            "{ascii}"
+        );
+        assert_eq!(others, [ascii.clone(), ascii]);
+    }
+    let (status, said) = order(&stage.homing.site, &["user", "suspend", "ann@example.org"]);
+    assert_eq!(status, 0, "{said}");
+    let (mut client, _) = Client::connect(stage.imap);
+    let response = client.ask("a LOGIN \"ann@example.org*master\" secret");
+    assert!(response.starts_with("a NO"), "{response}");
+}
+
+#[test]
+fn only_the_changed_names_fail_while_proxies_have_different_aliases() {
+    let tier = Tier::builder()
+        .imap_backends(8)
+        .proxies(3)
+        .set_file("username_alias_file", "aliases", "sales@x ann@x\n")
+        .start();
+    let backend = |proxy, name| {
+        let (_, response) = tier.try_login(proxy, name);
+        (response.starts_with("a OK")).then(|| response.rsplit(' ').next().unwrap().to_owned())
+    };
+    let reload = |proxy: usize| {
+        let aliases = tier.proxies[proxy].site.path("aliases");
+        fs::write(aliases, "sales@x ann@x\n@old @x\n").unwrap();
+        tier.answer(proxy, &["reload"]);
+    };
+    let home = backend(0, "ann@x");
+    assert!(home.is_some());
+
+    for reloaded in 0..2 {
+        reload(reloaded);
+        for proxy in 0..3 {
+            assert_eq!(backend(proxy, "ann@old"), None, "at proxy {proxy}");
+            assert_eq!(backend(proxy, "sales@x"), home, "at proxy {proxy}");
+        }
+    }
+    wait_until("the cause is logged", || {
+        (tier.proxies[2].log()).contains("another proxy takes this name for another mailbox")
+    });
+    reload(2);
+    wait_until("all proxies agree", || {
+        (0..3).all(|proxy| backend(proxy, "ann@old") == home)
+    });
+}
+
+#[test]
+fn a_domain_without_its_sign_is_named_when_a_user_of_it_logs_in() {
+    let mut tier = Tier::builder()
+        .imap_backends(2)
+        .tags(&["old", "new"])
+        .set_file("user_map", "users", "* old\njohn.doe new\na.example new\n")
+        .set_file("username_alias_file", "aliases", "b.example a.example\n")
+        .start();
+    let _sessions = ["john.doe", "ann@a.example", "ben@b.example"].map(|it| tier.log_in(0, it));
+    let proxy = &mut tier.proxies[0];
+    proxy.wait_said("user_map: line 3: a.example is read as a user");
+    proxy.wait_said("username_alias_file: line 1: b.example is read as a user");
+    assert_eq!(proxy.log().matches("is read as a user").count(), 2);
+}

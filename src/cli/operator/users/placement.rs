@@ -11,6 +11,7 @@ use crate::operator::connection::client::Client;
 use crate::operator::connection::source::{AdminOptions, Source};
 use crate::operator::display::output::{self, Table, lossy};
 use crate::operator::display::sessions;
+use crate::operator::display::table::safe;
 use crate::operator::failure::{Code, Failure, Outcome};
 use crate::operator::options::args::{MapArgs, StatusArgs};
 use crate::operator::{Done, connect};
@@ -389,7 +390,15 @@ pub(crate) fn kick(common: &AdminOptions, request: &KickUser) -> Done {
         let text = ended.reply.text();
         return Err(Failure::temporary(format!("{user}: {text}")));
     }
-    sessions::name_same_hash(user, kicked.sessions_of_other_names);
+    if kicked.other_names.is_empty() {
+        sessions::name_same_hash(user, kicked.sessions_of_other_names);
+    }
+    for name in &kicked.other_names {
+        let (user, name) = (safe(user), safe(name));
+        eprintln!(
+            "{user}: {name} stays connected: kick that name too if it opens the same mailbox"
+        );
+    }
     sessions::name_mailboxes(
         user,
         &kicked.mailboxes,

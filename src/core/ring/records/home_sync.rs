@@ -55,6 +55,7 @@ impl RecordComparison {
                 mailbox: askers_digest.to_string().into_bytes(),
                 tag: None,
                 is_from_map: false,
+                name: None,
                 objection: Objection::None,
             });
         }

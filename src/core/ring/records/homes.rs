@@ -7,10 +7,13 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use super::aliases;
 use super::home_sync::{self, RecordComparison};
 use super::map_disputes::MapDisputes;
 use crate::Mono;
-use crate::homes::{HomeVerdict, HomesState, LocalHomes, MapAgreement, NO_MAP, Unsupported};
+use crate::homes::{
+    AliasAgreement, HomeVerdict, HomesState, LocalHomes, MapAgreement, NO_MAP, Unsupported,
+};
 use crate::registry::EndSessions;
 use crate::ring::driver::{ConnId, Event, HomesEvent, Kick, LocalProxy, Table};
 use crate::ring::tier::TierState;
@@ -60,9 +63,9 @@ pub(crate) struct HomeRounds {
     local: LocalHomes,
     /// [`LocalProxy::homes_generation`] when `local` was read.
     generation: u64,
-    /// The digest of this proxy's map at [`HomesState::joint_generation`].
-    joint_digest: Option<u64>,
-    /// Counts the signs that the maps may differ. Only a round that was sent after the last one shows that they agree.
+    /// This proxy's digests at [`HomesState::joint_generation`].
+    joint: LocalHomes,
+    /// Counts the signs that maps or aliases may differ. Only a round that was sent after the last one shows that they agree.
     doubts: u64,
     /// The log has said that the maps differ.
     is_difference_logged: bool,
@@ -97,6 +100,13 @@ impl HomeRounds {
             let now = tier.now().mono;
             tier.mesh.timers_mut().set(Timer::CompareMaps, now);
             self.disputes.set_own(table.proxy().map_sums());
+        }
+        if self.local.aliases != before.aliases {
+            self.doubts += 1;
+        }
+        if self.local.aliases != before.aliases && aliases::are_compared(&self.local, tier) {
+            let now = tier.now().mono;
+            tier.mesh.timers_mut().set(Timer::CompareMaps, now);
         }
         if self.local.has_map() != before.has_map() {
             set_awaits_records(self.local.has_map(), tier);
@@ -149,14 +159,25 @@ impl HomeRounds {
         }
         self.follow_neighbours(tier);
         self.follow_partner(tier);
-        if !tier.mesh.timers_mut().take_due(Timer::CompareMaps, now) {
+        let compares_aliases = aliases::are_compared(&self.local, tier);
+        let timers = tier.mesh.timers_mut();
+        if compares_aliases {
+            timers.start(Timer::CompareMaps, now);
+        }
+        if !timers.take_due(Timer::CompareMaps, now) {
             return;
         }
         let state = tier.homes();
         let seeks_partner = state.has_partner && state.joint_generation != self.generation;
-        if self.local.is_used || state.maps != MapAgreement::Agree || seeks_partner {
+        if self.local.is_used
+            || state.maps != MapAgreement::Agree
+            || seeks_partner
+            || compares_aliases
+        {
             // Logins wait for the first result.
-            let is_awaited = state.awaits_records || seeks_partner && !tier.leases().is_half();
+            let is_disputed = state.aliases == AliasAgreement::Differ;
+            let is_awaited =
+                state.awaits_records || seeks_partner && !tier.leases().is_half() && !is_disputed;
             let interval = if tier.is_handshaked() && !is_awaited {
                 COMPARE_INTERVAL
             } else {
@@ -175,7 +196,7 @@ impl HomeRounds {
     fn follow_partner(&mut self, tier: &mut TierState) {
         let has_partner = tier.leases().partner().is_some();
         if has_partner != tier.homes().has_partner {
-            self.joint_digest = self.local.digest;
+            self.joint = self.local;
             let state = HomesState {
                 has_partner,
                 joint_generation: self.generation,
@@ -220,6 +241,7 @@ impl HomeRounds {
     }
 
     fn begin_round<T: Table>(&mut self, line: LoginQuestions, tier: &mut TierState, table: &mut T) {
+        let aliases = aliases::comparison(&self.local, tier).filter(|_| line.logins.is_empty());
         let subject = HomesSubject {
             doubts: self.doubts,
             generation: self.generation,
@@ -236,6 +258,7 @@ impl HomeRounds {
             differs: None,
             lacks_state: None,
             dovecot: None,
+            aliases,
             questions: line.questions,
         };
         self.pass_on(round, tier, table);
@@ -259,6 +282,7 @@ impl HomeRounds {
             round.differs.get_or_insert(me);
             self.doubt_maps(MapAgreement::Differ(round.asker), tier);
         }
+        self.doubts += u64::from(aliases::compare(&self.local, &mut round, tier));
         if !self.local.has_state_path {
             round.lacks_state.get_or_insert(me);
         }
@@ -354,6 +378,9 @@ impl HomeRounds {
         let unsupported = old.or(round.lacks_state.map(Unsupported::NoStatePath));
         if tier.is_handshaked() {
             self.take_comparison(round.differs, unsupported, own.subject.doubts, tier);
+            if own.subject.logins.is_empty() {
+                aliases::conclude(&self.local, round, own.subject.doubts == self.doubts, tier);
+            }
             let has_passed_all =
                 round.turns == 0 && round.hops as usize >= tier.mesh.listed().count();
             if own.subject.logins.is_empty() && self.records.conclude(round, tier) {
@@ -391,15 +418,18 @@ impl HomeRounds {
     }
 
     /// The other of two has seen this proxy's map. If its own differs, the dispute must be known that its loss leaves.
+    /// No such dispute is kept for aliases, so new ones count only when it has them too.
     fn confirm_generation(&mut self, generation: u64, round: &HomesRound, tier: &mut TierState) {
         let Some(partner) = tier.leases().partner() else {
             return;
         };
         let is_known = round.differs.is_none()
             || self.disputes.has_sums_of(partner)
-            || self.local.digest == self.joint_digest;
-        if is_known && generation == self.generation {
-            self.joint_digest = self.local.digest;
+            || self.local.digest == self.joint.digest;
+        let has_its_aliases = self.local.has_common_aliases(&tier.homes())
+            || self.local.aliases == self.joint.aliases;
+        if is_known && has_its_aliases && generation == self.generation {
+            self.joint = self.local;
             let state = HomesState {
                 joint_generation: generation,
                 ..tier.homes()

@@ -3,6 +3,7 @@
 //! | module | what it is about |
 //! |---|---|
 //! | `homes` | the comparison of user maps |
+//! | `aliases` | whether all proxies have the same aliases |
 //! | `home_sync` | the home records |
 //! | `map_disputes` | maps that differed from that of a proxy which has gone |
 //! | `login_news` | wrong passwords at other proxies |
@@ -18,6 +19,7 @@ use crate::records::{RecordChange, RecordError, RecordKind};
 use crate::registry::EndSessions;
 use homing_wire::ring::{Command, MemberId, RecordLine};
 
+pub(crate) mod aliases;
 pub(crate) mod home_sync;
 mod homes;
 mod login_news;

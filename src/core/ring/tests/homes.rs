@@ -23,6 +23,7 @@ fn set_map(world: &mut World, node: usize, tag: &'static str) {
     homes.local = LocalHomes {
         is_used: true,
         digest: Some(crc32fast::hash(tag.as_bytes()).into()),
+        aliases: None,
         has_state_path: true,
         confirmations: 0,
     };
@@ -46,6 +47,7 @@ fn ask(world: &mut World, node: usize, tag: &str, count: u64) -> Vec<HomeVerdict
         mailbox: b"ann@example.org".to_vec(),
         tag: Some(tag.into()),
         is_from_map: true,
+        name: None,
         objection: Objection::None,
     };
     world.nodes[node].users.homes.questions = (0..count).map(|it| (it, question.clone())).collect();

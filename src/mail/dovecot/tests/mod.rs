@@ -484,7 +484,7 @@ ssl=any-cert\tdirector_tag=gold\tsource_ip=10.0.0.2\tproxy_nopipelining=y\tpass=
     assert_eq!(scene.session.route(), Some(&expected));
     assert_eq!(scene.session.tag(), b"gold");
     // As a lookup takes the name: auth has given it one form.
-    assert_eq!(scene.session.mailbox(), b"Ann+x");
+    assert_eq!(&**scene.session.mailbox(), b"Ann+x");
     let mut wrong = Scene::new(Protocol::Imap);
     wrong.logs_in();
     wrong.hears("OK\t1\tuser=ann\tproxy\tsource_ip=here\tpass=secret");

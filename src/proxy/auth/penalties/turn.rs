@@ -55,7 +55,8 @@ struct Account {
 impl Account {
     fn of(typed: &[u8], names: &Rules) -> Account {
         let named = (!typed.is_empty()).then(|| names.account(typed));
-        let (mut name, is_master) = named.unwrap_or_default();
+        let (name, is_master) = named.unwrap_or_default();
+        let mut name = name.into_bytes();
         name.truncate(
             name.iter()
                 .take(MAX_ACCOUNT)
@@ -105,7 +106,7 @@ impl SharedPenalties {
     ) -> PasswordTurn {
         let (network, mut account) = (network(client), Account::of(&credentials.user, names));
         let other = &credentials.mailbox;
-        account.is_master |= !other.is_empty() && names.mailbox(other) != account.name;
+        account.is_master |= !other.is_empty() && *names.mailbox(other) != *account.name;
         let user = self.user(network, &account.name, account.is_master);
         let password = match &credentials.proof {
             Proof::Password(secret) | Proof::Token(_, secret) => Some(&secret[..]),

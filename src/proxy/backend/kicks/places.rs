@@ -45,7 +45,12 @@ impl Places<'_> {
 
     /// The mailbox that a client would get with this name.
     pub fn mailbox_of_name(&self, name: &[u8]) -> Vec<u8> {
-        self.registry.sessions.naming().rules.mailbox(name)
+        self.registry
+            .sessions
+            .naming()
+            .rules
+            .mailbox(name)
+            .into_bytes()
     }
 
     /// Whether the user of an ended session has still no place at this backend.
@@ -138,7 +143,7 @@ impl Places<'_> {
     /// This also finds users whose backend an auth service or a listener has chosen.
     fn has_session_here(&self, hash: UserHash) -> bool {
         let goes_on = |live: &LiveSession| live.about.backend == self.backend && !live.is_kicked();
-        self.registry.sessions.count(hash, goes_on) > 0
+        self.registry.sessions.has(hash, goes_on)
     }
 
     /// The record or the map decides. Where it has no answer, an entry under another tag does.

@@ -400,24 +400,32 @@ fn a_line_about_homes() -> BoxedStrategy<Command<'static>> {
         bytes(60),
         prop::option::of(bytes(9)),
         any::<bool>(),
+        prop::option::of((bytes(60), any::<bool>())),
         objection,
     );
-    let question = question.prop_map(|(mailbox, tag, is_from_map, objection)| HomeQuestion {
-        mailbox: mailbox.into_owned(),
-        tag: tag.map(Cow::into_owned),
-        is_from_map,
-        objection,
-    });
+    let question = question.prop_map(
+        |(mailbox, tag, is_from_map, name, objection)| HomeQuestion {
+            name: name.map(|(name, is_respelled)| AskedName {
+                name: name.into_owned(),
+                is_respelled,
+            }),
+            mailbox: mailbox.into_owned(),
+            tag: tag.map(Cow::into_owned),
+            is_from_map,
+            objection,
+        },
+    );
     let named = prop::array::uniform3(prop::option::of(an_id()));
     let fields = (
         an_id(),
-        any::<([u32; 3], bool, Option<u64>)>(),
+        any::<([u32; 3], bool, Option<u64>, Option<(u64, bool)>)>(),
         named,
         prop::collection::vec(question, 0..60),
     );
     let round = fields.prop_map(
         |(asker, head, [differs, lacks_state, dovecot], mut questions)| {
-            let (([number, turns, hops], ends_sessions, digest), mut size) = (head, 0);
+            let ([number, turns, hops], ends_sessions, digest, aliases) = head;
+            let mut size = aliases.map_or(0, |_| ROOM_FOR_ALIASES);
             questions.retain(|it| {
                 size += it.size().unwrap();
                 size <= ROOM_FOR_QUESTIONS
@@ -432,6 +440,7 @@ fn a_line_about_homes() -> BoxedStrategy<Command<'static>> {
                 differs,
                 lacks_state,
                 dovecot,
+                aliases: aliases.map(|(digest, differs)| AliasComparison { digest, differs }),
                 questions,
             })
         },

@@ -21,7 +21,7 @@ use homing_kit::e2e::clock::wait_for;
 use homing_kit::e2e::process::{self, Proc};
 use homing_kit::e2e::{HOMING, Heartbeat, PATIENCE, Site, admin, now, wait_until};
 use homing_kit::http_client::{At, Request};
-use homing_kit::standalone::homing::PLAIN_RING;
+use homing_kit::standalone::homing::{DISTINCT_NAMES, PLAIN_RING};
 
 /// The numbers of the hosts.
 pub const PROXIES: [usize; 3] = [0, 1, 2];
@@ -225,7 +225,7 @@ impl Rig {
                 tables += "[[health_check]]\nprotocol = \"imap\"\ninterval = \"2 s\"\n";
             }
         }
-        keys + &tables
+        keys + DISTINCT_NAMES + &tables
     }
 
     fn operator_listeners(&self, proxy: usize) -> String {

@@ -102,13 +102,6 @@ fn where_did_this_delivery_go() {
     browser.wait_text("#deliveries", &way);
     search(&browser, "ann@example.org");
     browser.wait_text("#why", &way);
-
-    // No single proxy has seen both spellings.
-    let warning = "Set auth_default_domain = \"example.org\"";
-    assert!(!tier.answer(ASKED, &["status"]).contains(warning));
-    let _session = log_in(&tier, 1, "ann");
-    assert!(tier.answer(ASKED, &["status"]).contains(warning));
-    browser.wait_text("#notes", warning);
     no_complaints(&browser);
 }
 

@@ -83,7 +83,7 @@ fn fits_an_alias_file(login: &str, email: &str) -> bool {
                 aliases: Arc::new(aliases),
                 ..Rules::default()
             };
-            rules.mailbox(login.as_bytes()) == email.to_ascii_lowercase().as_bytes()
+            *rules.mailbox(login.as_bytes()) == *email.to_ascii_lowercase().as_bytes()
         })
 }
 

@@ -6,7 +6,8 @@ use std::path::Path;
 use super::failures;
 use crate::operator::display::output::{lossy, safe};
 use crate::operator::failure::Failure;
-use homing_mail::user_map::{Columns, KnownTags, LineFault, TagFault};
+use homing_mail::export::Columns;
+use homing_mail::user_map::{KnownTags, LineFault, TagFault};
 use homing_settings::text_file;
 
 /// Longest file, in bytes: some 6 million users.
