@@ -27,7 +27,7 @@ pub enum NameFault {
 pub(crate) fn check_name(name: &str) -> Result<(), NameFault> {
     let is_accent = |c| matches!(c, '\u{300}'..='\u{36f}' | '\u{3099}' | '\u{309a}');
     let is_foreign = |c: char| match c {
-        '<' | '>' | '(' | ')' | '\u{2018}'..='\u{201f}' | '\u{fffd}' => true,
+        '<' | '>' | '\u{2018}'..='\u{201f}' | '\u{fffd}' => true,
         '!'..='~' => false,
         _ => is_blank(c) || c.is_control(),
     };
@@ -36,7 +36,9 @@ pub(crate) fn check_name(name: &str) -> Result<(), NameFault> {
         && (name.contains("''") || name.contains("\\\\"));
     let fault = match bytes {
         [b'%'] | [b'%', b'@', ..] | [b'@', b'%' | b'.', ..] => NameFault::Pattern,
-        [b'\'' | b'=' | b'/' | b'.', ..] | [.., b'@'] | b"NULL" | b"\\N" => NameFault::Impossible,
+        [b'\'' | b'(' | b'=' | b'/' | b'.', ..] | [.., b'@'] | b"NULL" | b"\\N" => {
+            NameFault::Impossible
+        }
         [.., b'.'] => NameFault::FinalDot,
         _ if !name.is_ascii() && name.contains(is_accent) => NameFault::Decomposed,
         _ if name.contains(is_foreign) => NameFault::Impossible,

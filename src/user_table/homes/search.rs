@@ -204,7 +204,11 @@ impl HomeSearch {
         let progress = if !typed.is_some_and(|typed| table.homes.has_new_alias(typed.text)) {
             self.advance(table, snapshot, now)
         } else if snapshot.homes.aliases == AliasAgreement::Differ && snapshot.half.is_none() {
-            Err(HomeRefusal::NameDisputed)
+            // The other proxy's objection ends the login at once. It may have reloaded since the last comparison.
+            match self.advance(table, snapshot, now) {
+                Ok(true) => self.await_partner(table, snapshot),
+                other => other,
+            }
         } else {
             self.await_partner(table, snapshot)
         };

@@ -6,6 +6,7 @@ use std::path::Path;
 use homing_kit::e2e::{HOMING, Version};
 use homing_kit::manual::{block, dovecot_block};
 use homing_kit::standalone::client::Client;
+use homing_kit::standalone::homing::DISTINCT_NAMES;
 use homing_kit::standalone::{Homing, wait_until};
 use serde_json::Value;
 
@@ -69,6 +70,7 @@ fn logins_work_after_each_step_of_a_renewal() {
     let homing = machine::start_homing(&[
         &backend_settings(),
         "login_plain_networks = '10.0.0.0/8'\ndoveadm_backend_tls_port = 24246\n",
+        DISTINCT_NAMES,
         LISTENERS,
     ]);
     let step = |script: &str| {

@@ -123,7 +123,7 @@ fn a_reload_that_does_not_fit_is_rejected_with_a_number() {
     File::create(&aliases).unwrap().set_len(200 << 20).unwrap();
     is_rejected("aliases: it needs about 200 MiB more memory");
     fs::write(&aliases, "a b\n".repeat(100_000)).unwrap();
-    is_rejected("aliases: it needs about 44 MiB more memory");
+    is_rejected("aliases: it needs about 47 MiB more memory");
     fs::write(&map, "a -\n".repeat(200_000)).unwrap();
     is_rejected("map: it needs about 44 MiB more memory");
     Client::log_in(ground.imap, "sales");

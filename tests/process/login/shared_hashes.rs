@@ -2,12 +2,15 @@
 
 use serde_json::Value;
 
-use crate::process::rig::stage::{Stage, give, lone, order};
+use crate::process::rig::stage::{Stage, give, lone, open_to_all, order};
 use homing_kit::standalone::client::Client;
 
 fn hashed_by(template: &str) -> Stage {
     Stage::start(|site| {
+        let state = format!("{:?}", site.path("state"));
+        open_to_all(&site);
         lone(site)
+            .set("state_path", &state)
             .set("director_username_hash", &format!("{template:?}"))
             .set("mail_max_userip_connections", "2")
     })

@@ -237,7 +237,11 @@ fn point_to_new_file(link: &Path, name: &str) {
 
 #[test]
 fn master_logins_and_international_domains_need_no_setting() {
-    let stage = Stage::start(lone);
+    let stage = Stage::start(|site| {
+        let state = format!("{:?}", site.path("state"));
+        open_to_all(&site);
+        lone(site).set("state_path", &state)
+    });
     for number in 0..8 {
         let [ascii, others @ ..] = [
             "xn--bcher-kva.example",

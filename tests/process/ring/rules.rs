@@ -123,7 +123,7 @@ fn change_of(setting: &str) -> Change {
     match setting {
         "director_user_expire" => change("20 min", "1200 s", None),
         "director_username_hash" => change("x%Lu", "x%L{user}", Some("@example.org")),
-        "auth_master_user_separator" => change("*", "*", Some("*admin")),
+        "auth_master_user_separator" => change("!", "!", Some("!admin")),
         "auth_default_domain" => change("example.org", "Example.ORG", Some("")),
         "auth_username_translation" => change("%@#@", "#.#@aa%@", Some("%example.org")),
         "recipient_delimiter" => change("+-", "-++", Some("-lists")),
@@ -406,20 +406,21 @@ fn a_standby_is_refused_only_if_another_backend_would_serve() {
     assert_eq!(users.sessions.len(), 2 * 2 * USERS, "none has ended");
 }
 
-/// Also the control of the tests above: their judge sees a user on two backends.
+/// The control of the tests above. These proxies form no ring, so nothing compares their rules.
 #[test]
-fn other_aliases_are_never_refused() {
-    let tier = Tier::builder()
+fn the_judge_sees_a_user_on_two_backends() {
+    let mut tier = Tier::builder()
         .proxies(2)
         .imap_backends(3)
-        .set_file("username_alias_file", "aliases", "")
-        .start();
-    fs::write(
-        tier.proxies[0].site.path("aliases"),
-        "@example.org @example.net\n",
-    )
-    .unwrap();
-    tier.answer(0, &["reload"]);
+        .configure(|site, proxy| {
+            site.set("director_servers", &format!("\"{}\"", proxy.ip))
+                .set(
+                    "director_username_hash",
+                    &format!("\"{}%Lu\"", proxy.number),
+                )
+        })
+        .without_proxies();
+    tier.proxies = Vec::from([0, 1].map(|proxy| tier.settings(proxy).start()));
     let mut users = Users::new("@example.org");
     assert_eq!(users.visit(&tier), [0, 1]);
     assert!(users.places().values().any(|own| own.len() > 1));
