@@ -83,10 +83,12 @@ def reinstall(directory: Path) -> str:
 
 def upgrade_chart(_: Scene) -> None:
     """With --reuse-values, under which the values that the released chart lacks have no defaults."""
-    expect_rejection(f"{UPGRADE} --set backends.tls.name=other.example.org", "step: ")
-    shell(f"{UPGRADE} --set commonLabels.team=mail")
+    expect_rejection(UPGRADE, "names without a domain are refused")
+    prepared = f"{UPGRADE} --set settings.distinct_domainless_names=true"
+    expect_rejection(f"{prepared} --set backends.tls.name=other.example.org", "step: ")
+    shell(f"{prepared} --set commonLabels.team=mail")
     shell(f"{ROLLOUT}\nhelm test mail")
-    shell(f"helm rollback mail\n{ROLLOUT}")
+    shell(f"helm rollback mail 1\n{ROLLOUT}")
 
 
 def upgrade_from_release(directory: Path) -> str:
