@@ -42,6 +42,19 @@ pub(crate) struct Listed {
 }
 
 impl Listed {
+    /// A ring or health listener as a table with only its type would make it. `at`: what implies it.
+    pub(crate) fn implied(kind: ListenerKind, at: usize, problems: &mut Problems<'_>) -> Listed {
+        let table = Table {
+            kind: Some(kind),
+            ..Table::default()
+        };
+        Listed {
+            listener: table.on_tcp(kind, placeholder(kind), at, problems),
+            at,
+            table,
+        }
+    }
+
     /// Whether its address is still to be taken from `director_servers`.
     pub(crate) fn needs_own_address(&self) -> bool {
         self.listener.kind.clients() == Clients::Directors && self.table.address.is_none()
@@ -143,12 +156,7 @@ fn read_table(written: &DeTable<'_>, start: usize, problems: &mut Problems<'_>) 
                 .extend(usual_addresses(protocol).map(|it| table.on_tcp(kind, it, at, problems)));
         }
         (Some(kind @ (ListenerKind::Ring | ListenerKind::Health)), None, None) => {
-            let port = match kind {
-                ListenerKind::Ring => RING_PORT,
-                _ => HEALTH_PORT,
-            };
-            let for_now = (Ipv4Addr::UNSPECIFIED, port).into();
-            listeners.push(table.on_tcp(kind, for_now, at, problems));
+            listeners.push(table.on_tcp(kind, placeholder(kind), at, problems));
         }
         (_, Some(_), Some(_)) => {
             let what = "It has a path and an address";
@@ -165,6 +173,15 @@ fn read_table(written: &DeTable<'_>, start: usize, problems: &mut Problems<'_>) 
         table: table.clone(),
     };
     listeners.into_iter().map(listed).collect()
+}
+
+/// The address of a ring or health listener until it gets this machine's entry of `director_servers`.
+fn placeholder(kind: ListenerKind) -> SocketAddr {
+    let port = match kind {
+        ListenerKind::Ring => RING_PORT,
+        _ => HEALTH_PORT,
+    };
+    (Ipv4Addr::UNSPECIFIED, port).into()
 }
 
 /// Where a listener for mail clients is that has no address: on the protocol's ports, in IPv4 and IPv6.

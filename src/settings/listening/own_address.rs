@@ -1,8 +1,9 @@
-//! Ring and health listeners without an address. They get this machine's entry of `director_servers`, so that one file
-//! fits all machines of a ring.
+//! Ring and health listeners without an address, or without a table. They get this machine's entry of
+//! `director_servers`, so that one file fits all machines of a ring.
 
 use std::net::SocketAddr;
 
+use super::listener::Listed;
 use crate::loading::document::{Document, Item};
 use crate::loading::problem::Problems;
 use crate::tier::network::Network;
@@ -10,6 +11,29 @@ use crate::tier::servers::{self, Entry, RING_PORT};
 use crate::{ListenAddress, ListenerKind, key};
 
 const PROXIES: &str = key::director_servers.name;
+
+/// Adds both listeners to a file that lists proxies and has no ring listener. One with a ring listener gets no other,
+/// since earlier releases ran it without votes.
+pub(crate) fn imply(document: &mut Document, problems: &mut Problems<'_>) {
+    let Some(at) = document
+        .list(key::director_servers)
+        .first()
+        .map(|item| item.at)
+    else {
+        return;
+    };
+    let has = |listeners: &[Listed], kind| listeners.iter().any(|it| it.listener.kind == kind);
+    // A table with an error may be the ring's.
+    let has_wrong_table = (problems.errors.iter()).any(|error| error.key.starts_with("listener"));
+    if has_wrong_table || has(&document.listeners, ListenerKind::Ring) {
+        return;
+    }
+    for kind in [ListenerKind::Ring, ListenerKind::Health] {
+        if !has(&document.listeners, kind) {
+            document.listeners.push(Listed::implied(kind, at, problems));
+        }
+    }
+}
 
 /// Gives those listeners their address, or reports why there is none.
 pub(crate) fn fill(document: &mut Document, network: &dyn Network, problems: &mut Problems<'_>) {

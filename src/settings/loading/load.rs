@@ -117,6 +117,7 @@ pub fn listeners(path: &Path) -> Option<Vec<Listener>> {
     let text = read(path).ok()?;
     let mut problems = Problems::new(path, &text);
     let (mut document, _) = document::read(&text, &mut problems)?;
+    own_address::imply(&mut document, &mut problems);
     own_address::fill(&mut document, &SystemNetwork, &mut problems);
     let listed = document.listeners.into_iter();
     Some(listed.map(|it| it.listener).collect())

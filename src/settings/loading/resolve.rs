@@ -70,6 +70,9 @@ pub(crate) fn resolve(
         }
         network.recall_addresses(store.file(FileKind::LAST_ADDRESSES).path());
     }
+    if *sockets == Sockets::FromSettings {
+        own_address::imply(&mut document, problems);
+    }
     let lists = [key::director_servers, key::director_mail_servers].map(|key| document.list(key));
     let network = &CachedNetwork::new(network, servers::host_names(lists[0], lists[1]));
     let are_named = named_proxies::are_named(lists[0]);

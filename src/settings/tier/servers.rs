@@ -74,10 +74,15 @@ fn leaves_proxies_unknown(error: &Problem) -> bool {
     error.key == PROXIES || error.key.starts_with("listener")
 }
 
-/// Reports a list of proxies without a ring listener.
+/// Reports a list of proxies for which Dovecot's master has no ring socket.
 pub(crate) fn lacks_ring_listener(at: Option<usize>, problems: &mut Problems<'_>) {
     let what = "No inet_listeners defined for director service (for standalone keep director_servers empty)";
-    problems.error(at, PROXIES, what, "a [[listener]] of type \"ring\"");
+    problems.error(
+        at,
+        PROXIES,
+        what,
+        "an inet_listener in Dovecot's service director",
+    );
 }
 
 /// Where a ring listener probably is that nobody has seen yet: everywhere, on the port of the list.

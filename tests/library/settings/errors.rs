@@ -444,13 +444,6 @@ fn directors() {
         "*:9090",
         "10.1.9.2:9090 is this proxy too, which is listed as 10.1.0.2:9090",
     );
-    let none = "director_servers = '10.1.0.2'\ndirector_mail_servers = '::1'";
-    assert_eq!(
-        errors(none),
-        [
-            "t.toml:1: director_servers: No inet_listeners defined for director service (for standalone keep director_servers empty)"
-        ]
-    );
     let many: Vec<_> = (0..=1024)
         .map(|n| format!("10.1.0.2:{}", n + 8066))
         .collect();

@@ -18,6 +18,30 @@ fn places(settings: &Config) -> String {
 }
 
 #[test]
+fn a_list_of_proxies_implies_both_listeners_unless_the_ring_has_one() {
+    let health = "[[listener]]\ntype = 'health'\naddress = '10.1.0.2:7002'\n";
+    for (servers, tables, want) in [
+        ("10.1.0.1 10.1.0.2", "", "10.1.0.2:9090 10.1.0.2:9092"),
+        (
+            "10.1.0.1:7000 10.1.0.2:7001",
+            health,
+            "10.1.0.2:7002 10.1.0.2:7001",
+        ),
+        (
+            "10.1.0.1 10.1.0.2",
+            "[[listener]]\ntype = 'ring'\n",
+            "10.1.0.2:9090",
+        ),
+        ("", "", ""),
+    ] {
+        let text = format!(
+            "director_servers = '{servers}'\ndirector_mail_servers = '10.2.0.11'\n{tables}"
+        );
+        assert_eq!(places(&settings(&text)), want, "{text}");
+    }
+}
+
+#[test]
 fn each_machine_finds_itself() {
     for (servers, ring, want) in [
         ("10.1.0.1 10.1.0.2", "", "10.1.0.2:9090 10.1.0.2:9092"),
@@ -95,7 +119,7 @@ fn the_file_for_a_tier_is_short_and_whole() {
     assert!(text.lines().filter(is_setting).count() <= 20);
     let tier = settings(text);
     assert!(
-        places(&tier).ends_with("10.1.0.2:9090 10.1.0.2:9092 0.0.0.0:8080"),
+        places(&tier).ends_with("0.0.0.0:8080 10.1.0.2:9090 10.1.0.2:9092"),
         "{}",
         places(&tier)
     );
