@@ -1,8 +1,9 @@
 //! Commands for a range of backends, and the pace of their moves.
 
 use crate::process::rig::lmtp_backend::{connect, deliver, envelope, lmtp_ring};
+use homing_kit::imap_backend::{Backend, OFFER};
 use homing_kit::standalone::wait_until;
-use homing_kit::tier::{Proxy, Tier};
+use homing_kit::tier::{IMAP_BACKEND_PORT, Proxy, Tier};
 
 fn range<B, P: Proxy>(tier: &Tier<B, P>, first: usize, last: usize) -> String {
     format!("{}-{}", tier.backend(first), tier.backend(last))
@@ -212,4 +213,66 @@ fn a_drain_pauses_for_the_upgrade_of_another_proxy() {
     tier.proxies[1].upgrade();
     let left = column(&tier, "users")[0];
     wait_until("the drain goes on", || column(&tier, "users")[0] < left);
+}
+
+#[test]
+fn a_rack_is_added_with_its_tag_but_without_a_backend_that_does_not_respond() {
+    let mut tier = Tier::builder().imap_backends(1).start();
+    for number in 1..3 {
+        let address = (tier.backend_ip(number), IMAP_BACKEND_PORT).into();
+        tier.backends.push(Backend::start(address, OFFER, number));
+    }
+    let rack = format!("{}@gold", range(&tier, 1, 3));
+    tier.expect(&["backend", "add", &rack, "--tag", "other"], 64, "two tags");
+    tier.expect(&["backend", "add", &rack, "--dry-run"], 0, &tier.backend(3));
+    assert_eq!(column(&tier, "vhosts"), [100]);
+
+    tier.expect(&["backend", "add", &rack, "30"], 75, &tier.backend(3));
+    assert_eq!(column(&tier, "vhosts"), [100, 30, 30]);
+    let listed = tier.json(0, &["status"]);
+    assert_eq!([1, 2].map(|number| &listed[number]["tag"]), ["gold"; 2]);
+}
+
+#[test]
+fn the_wait_for_a_rack_ends_only_when_its_own_checks_pass() {
+    let mut tier = Tier::builder()
+        .imap_backends(4)
+        .tcp_check(IMAP_BACKEND_PORT, "rise = 1")
+        .start();
+    let rack = range(&tier, 0, 1);
+    let wait = |range, limit| ["backend", "health", range, "--wait", "--timeout", limit];
+    for closed in [1, 3] {
+        tier.backends[closed].close_port();
+    }
+    wait_until("a probe fails", || {
+        tier.answer(0, &["backend", "health", &rack])
+            .contains("refused")
+    });
+    let late = format!("backend {} has not passed", tier.backend(1));
+    tier.expect(&wait(&rack, "1"), 75, &late);
+    tier.expect(
+        &wait("192.0.2.1-192.0.2.9", "1"),
+        68,
+        "no backend is in this range",
+    );
+
+    let address = (tier.backend_ip(1), IMAP_BACKEND_PORT).into();
+    tier.backends[1] = Backend::start(address, OFFER, 1);
+    let said = tier.expect(&wait(&rack, "60"), 0, &tier.backend(1));
+    assert!(!said.contains(&tier.backend(3)), "{said}");
+
+    let unchecked = Tier::builder()
+        .imap_backends(2)
+        .configure(|site, proxy| {
+            let only = proxy.backend_ip(0);
+            site.append(&format!(
+                "[[health_check]]\nprotocol = 'imap'\nbackends = '{only}'\n"
+            ))
+        })
+        .start();
+    unchecked.expect(
+        &["backend", "health", "--wait"],
+        75,
+        "has no check to wait for",
+    );
 }

@@ -1,6 +1,6 @@
 //! Changes of backends, and their output.
 
-use crate::operator::connection::backends::{Target, UNKNOWN, ids_of, name_to_add};
+use crate::operator::connection::backends::{Target, UNKNOWN, backends_to_add};
 use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output;
@@ -20,12 +20,12 @@ const NO_DRAIN: &str = "it is not being drained: `homing backend list` shows the
 
 /// Adds a backend, or changes its weight. `probes`: a new one must pass a probe.
 pub(crate) fn add(args: &AddArgs, probes: bool) -> Done {
+    let (host, tag) = args.host_and_tag()?;
     let mut client = connect(&args.common)?;
-    let name = name_to_add(&args.host, &mut client)?;
-    let backends = ids_of(&args.host, name.as_ref())?;
+    let (backends, name) = backends_to_add(host, &mut client)?;
     let change = BackendChange::Add {
         name: name.map(WrittenName),
-        tag: args.tag.clone(),
+        tag: tag.map(str::to_owned),
         weight: args.weight,
         probes: probes && client.features()?.guards_backends,
     };

@@ -1,10 +1,12 @@
 //! Health of backends: what checks say, what was decided, and which backends are left alone.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::changes::change;
-use crate::operator::connection::backends::Target;
-use crate::operator::connection::backends::backend_ids;
+use super::health_wait;
+use super::range::{self, Reserve};
+use crate::operator::connection::backends::{Target, UNKNOWN, backend_ids};
 use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table};
@@ -18,6 +20,7 @@ use homing_api::operator::backends::BackendChange;
 use homing_api::requests::OverruleFence;
 use homing_wire::admin::{Command, HealthRow};
 use homing_wire::audit::LoggedCommand;
+use homing_wire::identity::BackendId;
 
 /// Shows health, or says who decides about a backend.
 pub(crate) fn run(args: &HealthArgs) -> Done {
@@ -33,14 +36,37 @@ pub(crate) fn run(args: &HealthArgs) -> Done {
         Some(HealthCommand::Overrule(args)) => overrule(args),
         None => {
             let mut client = connect_to_homing(&args.common)?;
-            show(&args.common, &client.rows(&Command::HealthList)?)?;
+            let backends = chosen(args, &mut client)?;
+            let (rows, failure) = if args.wait {
+                let limit = Duration::from_secs(args.timeout.get().into());
+                health_wait::wait(&mut client, &backends, limit)?
+            } else {
+                let mut rows: Vec<HealthRow> = client.rows(&Command::HealthList)?;
+                rows.retain(|row| args.host.is_none() || backends.contains(&row.backend));
+                (rows, None)
+            };
+            show(&args.common, &rows)?;
             // A backend can pass its checks and fail its logins.
             if output::terminal().is_some() {
                 verdict::warn(verdict::ask(&mut client).as_ref());
             }
-            Ok(Outcome::default())
+            failure.map_or(Ok(Outcome::default()), Err)
         }
     }
+}
+
+/// The listed backends that the argument stands for. Without one, all.
+fn chosen(args: &HealthArgs, client: &mut Client) -> Result<Vec<BackendId>, Failure> {
+    let listed = client.hosts()?;
+    let mut backends = Vec::from_iter(listed.iter().map(|backend| backend.id));
+    if let Some(host) = &args.host {
+        let meant = range::target(&args.common, host, Reserve::None, false)?.ids(|| Ok(listed))?;
+        backends.retain(|backend| meant.contains(backend));
+        if backends.is_empty() {
+            return Err(Failure::not_found(format!("{host}: {UNKNOWN}")));
+        }
+    }
+    Ok(backends)
 }
 
 /// Has the old processes of backends count as gone.

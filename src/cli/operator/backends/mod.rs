@@ -11,6 +11,7 @@
 //! | `pace` | the warning for a time that cannot be kept |
 //! | `range` | the backends of a rack |
 //! | `health` | what checks of backends say |
+//! | `health_wait` | the wait for their checks |
 //! | `logins` | whether everybody can log in |
 //! | `restore` | `dump` and `restore` |
 //! | `plan_command` | what a change would move |
@@ -19,6 +20,7 @@ pub(super) mod changes;
 pub(super) mod drain;
 pub(super) mod flush;
 pub(super) mod health;
+mod health_wait;
 pub(super) mod logins;
 mod pace;
 pub(super) mod plan_command;

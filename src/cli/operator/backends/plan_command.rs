@@ -1,6 +1,6 @@
 //! `--dry-run`: what a change of backends would move.
 
-use crate::operator::connection::backends::{Target, ids_of, name_to_add};
+use crate::operator::connection::backends::{Target, backends_to_add};
 use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
 use crate::operator::display::output::{self, Table, lossy};
@@ -16,12 +16,12 @@ use homing_wire::name_text::Named;
 
 /// Says what a new backend would move.
 pub(crate) fn show_add(args: &AddArgs) -> Done {
-    let tag = args.tag.as_deref().filter(|tag| !tag.is_empty());
+    let (host, tag) = args.host_and_tag()?;
     let change = Change::Add {
-        tag: tag.map(str::to_owned),
+        tag: tag.filter(|tag| !tag.is_empty()).map(str::to_owned),
         weight: args.weight,
     };
-    show(&args.common, &Target::from(&args.host), &change)
+    show(&args.common, &Target::Host(host), &change)
 }
 
 /// The dry run of `backend weight`. Like that command it exits with 75 for an address that is no backend.
@@ -41,9 +41,7 @@ pub(crate) fn show(common: &AdminOptions, target: &Target<'_>, change: &Change) 
     }
     let mut client = connect(common)?;
     let backends = match (change, target) {
-        (Change::Add { .. }, Target::Host(host)) => {
-            ids_of(host, name_to_add(host, &mut client)?.as_ref())?
-        }
+        (Change::Add { .. }, Target::Host(host)) => backends_to_add(host, &mut client)?.0,
         _ => target.ids(|| client.hosts())?,
     };
     let document = ask(&mut client, backends, change.clone())?;

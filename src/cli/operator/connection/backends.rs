@@ -78,8 +78,20 @@ pub(crate) fn ids_of(host: &str, name: Option<&DnsName>) -> Result<Vec<BackendId
     }
 }
 
+/// The backends that `homing add HOST` means, and the name if it is a named one.
+pub(crate) fn backends_to_add(
+    host: &str,
+    client: &mut Client,
+) -> Result<(Vec<BackendId>, Option<DnsName>), Failure> {
+    if let Some(range) = range_of(host)? {
+        return Ok((range.into_iter().map(BackendId::new).collect(), None));
+    }
+    let name = name_to_add(host, client)?;
+    Ok((ids_of(host, name.as_ref())?, name))
+}
+
 /// The named backend that `homing add HOST` means. A removed one counts too: it must not return under its address.
-pub(crate) fn name_to_add(host: &str, client: &mut Client) -> Result<Option<DnsName>, Failure> {
+fn name_to_add(host: &str, client: &mut Client) -> Result<Option<DnsName>, Failure> {
     if let Some(name) = explicit_name(host)? {
         known_names::learn(&name);
         return Ok(Some(name));
@@ -101,7 +113,7 @@ fn explicit_name(host: &str) -> Result<Option<DnsName>, Failure> {
     let invalid = |why: &str| Failure::usage(format!("invalid host '{host}': {why}"));
     if homing_settings::address_range(host).is_some() {
         return Err(invalid(
-            "only `homing backend drain`, `disable`, `enable` and `weight` take a range",
+            "only `homing backend add`, `drain`, `disable`, `enable`, `health` and `weight` take a range",
         ));
     }
     if host.starts_with("srv:") {

@@ -71,7 +71,7 @@ pub(super) fn addresses(host: &str) -> Result<Vec<IpAddr>, Failure> {
         )));
     }
     if host.contains('@') {
-        let what = "a tag is given with -t, and only to add";
+        let what = "a tag is given only to add";
         return Err(Failure::usage(format!("invalid host '{host}': {what}")));
     }
     if let Some(ip) = parse_lenient(host) {

@@ -45,7 +45,7 @@ pub(crate) enum BackendCommand {
     Enable(EnableArgs),
     /// Move users to the backends that their weights give them.
     Rebalance(RebalanceArgs),
-    /// Show the health checks; hold or release a backend; or overrule the fence command.
+    /// Show the health checks, or wait for them; hold or release a backend; or overrule the fence command.
     Health(HealthArgs),
 }
 

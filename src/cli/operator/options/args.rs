@@ -149,11 +149,27 @@ pub(crate) struct AddArgs {
     /// Tag of a new backend; a known one keeps its own.
     #[arg(short, long)]
     pub(crate) tag: Option<String>,
-    /// Address, name:HOST, or a host name, which stands for its named backend or for all of its addresses.
+    /// Address, range, name:HOST, or a host name, which stands for its named backend or for all of its addresses.
+    /// HOST@TAG also gives the tag.
     pub(crate) host: String,
     /// The backend's weight [default: 100 for a new one, unchanged for a known one].
     #[arg(value_name = "WEIGHT", value_parser = clap::value_parser!(u32).range(0..=MAX_SAID))]
     pub(crate) weight: Option<u32>,
+}
+
+impl AddArgs {
+    /// The host, and its tag by either notation.
+    pub(crate) fn host_and_tag(&self) -> Result<(&str, Option<&str>), Failure> {
+        match (self.host.split_once('@'), self.tag.as_deref()) {
+            (None, tag) => Ok((&self.host, tag)),
+            (Some((_, "")), _) => Err(Failure::usage(format!("{}: the tag is missing", self.host))),
+            (Some((_, tag)), Some(other)) if tag != other => Err(Failure::usage(format!(
+                "{} and --tag {other} name two tags: give one",
+                self.host
+            ))),
+            (Some((host, tag)), _) => Ok((host, Some(tag))),
+        }
+    }
 }
 
 #[derive(Args, Debug)]
@@ -232,6 +248,14 @@ pub(crate) struct HealthArgs {
     pub(crate) command: Option<HealthCommand>,
     #[command(flatten)]
     pub(crate) common: AdminOptions,
+    /// Only these backends: an address, name:HOST, a host name, or a range such as 10.2.0.1-10.2.0.20.
+    pub(crate) host: Option<String>,
+    /// Wait until the backends pass all their checks at this proxy.
+    #[arg(long)]
+    pub(crate) wait: bool,
+    /// How long to wait, such as "5 min" or 300. The command then fails.
+    #[arg(long, value_name = "TIME", default_value = "10 min", requires = "wait", value_parser = values::seconds)]
+    pub(crate) timeout: NonZeroU32,
 }
 
 #[derive(Subcommand, Debug)]
