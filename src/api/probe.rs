@@ -22,7 +22,11 @@ pub struct ProbeBackend {
 /// Logs in at the doveadm port of each backend in service, as a kick would.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct ProbeDoveadm {}
+pub struct ProbeDoveadm {
+    /// Also list each backend's users, and compare them with the user table.
+    #[serde(default)]
+    pub who: bool,
+}
 
 /// The work that a handler leaves to a thread.
 #[derive(Debug, PartialEq, Eq)]
@@ -30,7 +34,7 @@ pub enum Probe {
     /// See [`ProbeBackend`].
     Backend(ProbeBackend),
     /// See [`ProbeDoveadm`].
-    Doveadm,
+    Doveadm(ProbeDoveadm),
 }
 
 /// The result of a probe.
@@ -54,4 +58,7 @@ pub struct ProbedPort {
     /// The probe has failed because the port has no TLS, or no trusted certificate.
     #[serde(default, rename = "untrusted")]
     pub is_untrusted: bool,
+    /// Up to 100 users whom the backend has listed, and whom no proxy has sent there. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unassigned_users: Vec<String>,
 }

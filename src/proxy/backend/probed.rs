@@ -19,6 +19,8 @@ pub struct Probed {
     pub protocol: &'static str,
     /// Why it has failed.
     pub failure: Option<ProbeFailure>,
+    /// Some users whom the backend's doveadm has listed, and whom no proxy has sent there.
+    pub unassigned_users: Vec<String>,
 }
 
 /// Why a port is of no use.

@@ -56,6 +56,7 @@ impl MailProxy {
                         address: check.endpoint.service,
                         protocol: check.protocol,
                         failure: result.err().map(Into::into),
+                        unassigned_users: Vec::new(),
                     }),
             );
         }

@@ -55,6 +55,10 @@ fn site(versions: &[Version], edit: fn(String) -> String) -> Builder<Dovecot> {
         .set("submission_backend_port", &port(BACKEND_PORTS.submission))
 }
 
+fn with_shared_storage(text: String) -> String {
+    text.replace("@MAIL@", "@MAIL@/../mail-11")
+}
+
 /// The exit status, and all that it prints.
 fn check(tier: &Tier<Dovecot>, password: &str, options: &[&str]) -> (i32, String) {
     check_as(tier, USER, password, options)
@@ -125,8 +129,78 @@ fn a_doveadm_port_that_is_of_no_use_fails_the_check_and_takes_no_backend_down() 
 }
 
 #[test]
+fn the_protections_are_listed_with_the_users_who_bypass_the_proxies() {
+    let builder = site(&[Version::V24, Version::V23], with_shared_storage);
+    let password = builder.site().password.clone();
+    let mut tier = builder
+        .set("doveadm_backend_port", &BACKEND_PORTS.doveadm.to_string())
+        .set_file("doveadm_backend_password_file", "doveadm", &password)
+        .start();
+    let log_in = |server: SocketAddr, user: &str| {
+        let mut client = PlainClient::connect(server);
+        let said = client.ask(&format!("a LOGIN {user} {password}\r\n"), "a ");
+        assert!(said.contains("a OK"), "{said}");
+        client
+    };
+    let assert_says = |tier: &Tier<Dovecot>, status: i32, texts: &[&str]| {
+        let (found, said) = check(tier, &password, &["--all-backends"]);
+        let words = Vec::from_iter(said.split_whitespace()).join(" ");
+        assert!(
+            found == status && texts.iter().all(|it| words.contains(it)),
+            "{found}: {said}"
+        );
+        said
+    };
+    let _ben = log_in(tier.imap(0), "ben@example.org");
+    let defaults = [
+        "no listed user bypasses",
+        "leases: on",
+        "dead host: off",
+        "kicks: on",
+        "storage check: off",
+        "TLS: on",
+        "mmap_disable",
+    ];
+    assert_says(&tier, 0, &defaults);
+
+    let _direct = [0, 1].map(|number| {
+        let backend = (tier.backend_ip(number), BACKEND_PORTS.imap);
+        log_in(backend.into(), &format!("direct{number}@example.org"))
+    });
+    let password_file = tier.proxies[0].site.path("doveadm");
+    let site = &mut tier.proxies[0].site;
+    site.change("health_fence_command", "'/nonexistent'");
+    site.change("ssl_client_require_valid_cert", "false");
+    let check = format!(
+        "[[health_check]]\nname = 'storage'\nprotocol = 'imap'\nport = 9\ninterval = '1 s'\nfailover = false\n\
+         user = 'health'\npassword_file = {password_file:?}\n[[health_check]]\nprotocol = 'imap'\n"
+    );
+    site.replace_tables("health_check", &check);
+    site.write();
+    tier.answer(0, &["reload"]);
+    wait_until("the storage check fails", PATIENCE, || {
+        tier.answer(0, &["backend", "health"]).contains("refused")
+    });
+    let bypassing = [0, 1].map(|number| {
+        format!(
+            "{}, or have other names there: direct{number}@example.org fix",
+            tier.backend(number)
+        )
+    });
+    let changed = [
+        "dead host: broken",
+        "storage check: broken",
+        "TLS: off",
+        &bypassing[0],
+        &bypassing[1],
+    ];
+    // The file itself has a fault now: the fence command.
+    let said = assert_says(&tier, 78, &changed);
+    assert!(!said.contains("ben@"), "{said}");
+}
+
+#[test]
 fn a_site_that_checks_passwords_passes_at_one_backend_and_at_all() {
-    let with_shared_storage = |text: String| text.replace("@MAIL@", "@MAIL@/../mail-11");
     let tier = site(&[Version::V24, Version::V23], with_shared_storage).start();
     let password = &tier.site.password;
 

@@ -27,8 +27,8 @@ impl Handle<ProbeBackend> for Handlers<'_> {
 }
 
 impl Handle<ProbeDoveadm> for Handlers<'_> {
-    fn handle(&self, _: ProbeDoveadm) -> Handled<ProbedPorts> {
-        Ok(Outcome::Probe(Probe::Doveadm))
+    fn handle(&self, request: ProbeDoveadm) -> Handled<ProbedPorts> {
+        Ok(Outcome::Probe(Probe::Doveadm(request)))
     }
 }
 
@@ -40,7 +40,13 @@ pub(in crate::admin_io) fn run(
     let probed = match probe {
         Probe::Backend(_) if daemon.mail.presence.is_open().is_none() => Ok(Vec::new()),
         Probe::Backend(request) => daemon.mail.probe(&[locate(request)?]),
-        Probe::Doveadm => daemon.mail.backend_kicks.probe(&daemon.user_table),
+        Probe::Doveadm(request) => {
+            let registry = request.who.then_some(&*daemon.mail.registry);
+            daemon
+                .mail
+                .backend_kicks
+                .probe(&daemon.user_table, registry)
+        }
     };
     let items = probed
         .map_err(unavailable)?
@@ -51,6 +57,7 @@ pub(in crate::admin_io) fn run(
             protocol: probed.protocol.to_owned(),
             is_untrusted: matches!(probed.failure, Some(ProbeFailure::Untrusted(_))),
             error: probed.failure.map(|failure| failure.to_string()),
+            unassigned_users: probed.unassigned_users,
         });
     Ok(ProbedPorts {
         items: items.collect(),

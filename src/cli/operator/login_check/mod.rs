@@ -11,6 +11,7 @@
 //! | `logins` | the logins, and their lines of output |
 //! | `verdict` | what a result means |
 //! | `all_backends` | the moves of a test account |
+//! | `protections` | what is on, off or broken |
 
 mod all_backends;
 mod connection;
@@ -19,6 +20,7 @@ mod envelope;
 mod listeners;
 mod logins;
 mod mail_client;
+mod protections;
 mod recipient;
 mod verdict;
 
@@ -70,6 +72,7 @@ pub(crate) struct LoginArgs {
     #[arg(long, value_name = "FILE", requires = "login")]
     password_file: Option<PathBuf>,
     /// Move the user to each backend in turn, test there too, and compare the INBOX. For a test account without sessions.
+    /// Also list the site's protections, and the users who bypass the proxies.
     #[arg(long, requires = "login")]
     all_backends: bool,
 }
@@ -111,8 +114,11 @@ pub(super) fn run(args: &LoginArgs, settings: &Config, file: &Path) -> Done {
     } else {
         output::print("note: no wrong password is tried, since the right one has not worked\n")?;
     }
-    doveadm::test(&mut logins)?;
+    let kicks = doveadm::test(&mut logins, args.all_backends)?;
     warn_of_later_trouble(&mut logins, settings, file)?;
+    if args.all_backends {
+        protections::list(&mut logins, settings, kicks)?;
+    }
     conclude(&logins)
 }
 

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use homing_core::Mono;
 use homing_core::snapshot::Snapshot;
-use homing_dial::backend::inquire_all;
-use homing_mail::doveadm::DoveadmError;
+use homing_dial::backend::{UpstreamError, inquire_all};
+use homing_mail::doveadm::{DoveadmError, DoveadmReply, UserList};
+use homing_mail::log::shown;
 use homing_os::clock::{self, nanos};
 use homing_os::sandbox::{self, Files};
 use homing_os::threads::{self, Cpus};
@@ -17,10 +18,13 @@ use homing_os::wiping_allocator::wipe_freed_memory;
 use homing_user_table::UserTable;
 use homing_wire::identity::{BackendId, BackendService};
 
+use super::places::Places;
 use super::returns::tag_of;
+use super::round::RoundError;
 use super::{BackendKicks, DoveadmAccess};
 use crate::backend::in_service::backends_in_service;
 use crate::backend::probed::{PROBE_TIMEOUT, ProbeFailure, Probed};
+use crate::registry::Registry;
 
 /// The time between checks of a port that works. Each costs the backend a process.
 const INTERVAL: Duration = Duration::from_secs(60);
@@ -31,42 +35,69 @@ const CLOSED_INTERVAL: Duration = Duration::from_secs(2);
 const LASTING: Duration = Duration::from_secs(10);
 /// Logins in progress at a time. Each takes a descriptor.
 const AT_ONCE: usize = 64;
+/// The same for lists of users, which take megabytes at a large backend.
+const LISTS_AT_ONCE: usize = 16;
+/// Most users of a backend that are reported as unassigned.
+const MAX_UNASSIGNED: usize = 100;
+
+/// Finds the unassigned users in a backend's list.
+type Compare<'a> = &'a dyn Fn(BackendId, &UserList) -> Vec<String>;
 
 impl DoveadmAccess {
-    /// Logs in at those of `backends` that have a port and a password. Blocks for some seconds.
+    /// Logs in at those of `backends` that have a port and a password. With `compare` it also asks for their users.
+    /// Blocks for some seconds.
     ///
     /// # Errors
     /// Out of descriptors or memory: nothing is known of the backends.
-    fn probe(&self, backends: &[BackendId], snapshot: &Snapshot) -> io::Result<Vec<Probed>> {
+    fn probe(
+        &self,
+        backends: &[BackendId],
+        snapshot: &Snapshot,
+        compare: Option<Compare<'_>>,
+    ) -> io::Result<Vec<Probed>> {
+        let at_once = compare.map_or(AT_ONCE, |_| LISTS_AT_ONCE);
         let mut probed = BTreeMap::new();
         // Each backend with its attempt. One returns to the list for each of its few passwords at most.
         let mut waiting = Vec::from_iter(backends.iter().map(|&backend| (backend, 0)));
         while !waiting.is_empty() {
-            let batch = waiting.split_off(waiting.len().saturating_sub(AT_ONCE));
+            let batch = waiting.split_off(waiting.len().saturating_sub(at_once));
             let dials = batch.into_iter().filter_map(|(backend, attempt)| {
                 let dial = self
                     .dial(backend, tag_of(backend, snapshot)?, snapshot)
                     .ok()?;
                 let address = BackendService::new(backend, dial.plan.port);
-                let client = dial.client.for_commands().at_attempt(attempt);
-                Some((address, (client, dial.plan)))
+                let client = match compare {
+                    Some(_) => dial.client,
+                    None => dial.client.for_commands(),
+                };
+                Some((address, (client.at_attempt(attempt), dial.plan)))
             });
             let (addresses, inquiries): (Vec<_>, Vec<_>) = dials.unzip();
             let results = inquire_all(inquiries, self.dialer(snapshot), PROBE_TIMEOUT)?;
             for (address, result) in addresses.into_iter().zip(results) {
+                let mut unassigned_users = Vec::new();
                 let failure = match result {
-                    Ok((Ok(_), _)) => None,
+                    Ok((Ok(reply), _)) => {
+                        if let (DoveadmReply::Users(list), Some(compare)) = (reply, compare) {
+                            unassigned_users = compare(address.id(), &list);
+                        }
+                        None
+                    }
                     Ok((Err(DoveadmError::NextPassword(attempt)), _)) => {
                         waiting.push((address.id(), attempt));
                         continue;
                     }
                     Ok((Err(error), _)) => Some(ProbeFailure::Response(error.to_string())),
+                    Err(UpstreamError::Closed) if compare.is_some() => {
+                        Some(ProbeFailure::Response(RoundError::Closed.to_string()))
+                    }
                     Err(error) => Some(error.into()),
                 };
                 let result = Probed {
                     address,
                     protocol: "doveadm",
                     failure,
+                    unassigned_users,
                 };
                 probed.insert(address.id(), result);
             }
@@ -76,15 +107,36 @@ impl DoveadmAccess {
 }
 
 impl BackendKicks {
-    /// Logs in at the doveadm ports of all backends in service now. Blocks for some seconds.
+    /// Logs in at the doveadm ports of all backends in service now. With a `registry` it also compares their users
+    /// with the user table. Blocks for some seconds.
     ///
     /// # Errors
     /// Out of descriptors or memory: nothing is known of the backends.
-    pub fn probe(&self, user_table: &UserTable) -> io::Result<Vec<Probed>> {
+    pub fn probe(
+        &self,
+        user_table: &UserTable,
+        registry: Option<&Registry>,
+    ) -> io::Result<Vec<Probed>> {
         let snapshot = user_table.snapshot();
         let backends = backends_in_service(user_table, &snapshot);
-        let access = self.access();
-        access.map_or(Ok(Vec::new()), |access| access.probe(&backends, &snapshot))
+        let Some(access) = self.access() else {
+            return Ok(Vec::new());
+        };
+        let Some(registry) = registry else {
+            return access.probe(&backends, &snapshot, None);
+        };
+        let compare = |backend, list: &UserList| {
+            let places = Places {
+                registry,
+                user_table,
+                snapshot: user_table.snapshot(),
+                backend,
+                tag: tag_of(backend, &snapshot).unwrap_or_default(),
+            };
+            let unassigned = list.names().filter(|name| places.is_unassigned(name));
+            unassigned.take(MAX_UNASSIGNED).map(shown).collect()
+        };
+        access.probe(&backends, &snapshot, Some(&compare))
     }
 
     /// The doveadm ports whose checks have been failing for some time.
@@ -168,7 +220,7 @@ impl PortChecks {
             }
         }
         // A lack of descriptors says nothing about a backend.
-        for probed in access.probe(&due, &snapshot).unwrap_or_default() {
+        for probed in access.probe(&due, &snapshot, None).unwrap_or_default() {
             let address = probed.address;
             let before = earlier.get(&address.id());
             let check = LastCheck::next(before, probed, now);
@@ -206,6 +258,7 @@ mod tests {
                 address: BackendService::new(BackendId::new([192, 0, 2, 1].into()), 24245),
                 protocol: "doveadm",
                 failure: (!has_passed).then(|| ProbeFailure::Connect("refused".to_owned())),
+                unassigned_users: Vec::new(),
             };
             Some(LastCheck::next(
                 before.as_ref(),

@@ -90,19 +90,29 @@ impl Places<'_> {
         }
         let mailbox = self.mailbox_of_name(name);
         let hashes = self.hashes_with(&mailbox, name);
-        let entries = hashes.map(|hash| self.entry(hash));
-        let mut known = entries.iter().flatten();
-        if known.clone().any(|entry| self.is_here(entry.backend())) {
+        if hashes.iter().any(|hash| self.is_assigned(*hash)) {
             return ListedPlace::Here;
         }
-        if hashes.iter().any(|hash| self.has_session_here(*hash)) {
-            return ListedPlace::Here;
-        }
-        match known.next() {
+        match hashes.iter().find_map(|hash| self.entry(*hash)) {
             Some(entry) if entry.is_killing() => ListedPlace::Undecided,
             Some(_) => ListedPlace::Elsewhere,
             None => self.of_unknown(&mailbox, hashes),
         }
+    }
+
+    /// Whether a listed user has not come through a proxy. The accounts of health checks never have an entry.
+    pub fn is_unassigned(&self, name: &[u8]) -> bool {
+        let config = self.user_table.config().load();
+        let mut accounts = config.health_checks.iter().flat_map(|check| &check.user);
+        let mailbox = self.mailbox_of_name(name);
+        let hashes = self.hashes_with(&mailbox, name);
+        !hashes.iter().any(|hash| self.is_assigned(*hash))
+            && !accounts.any(|account| self.mailbox_of_name(account.as_bytes()) == mailbox)
+    }
+
+    fn is_assigned(&self, hash: UserHash) -> bool {
+        let entry = self.entry(hash);
+        entry.is_some_and(|entry| self.is_here(entry.backend())) || self.has_session_here(hash)
     }
 
     /// The backend's tag has no entry for the user. A login gets its entry only after the backend's OK.
