@@ -9,6 +9,8 @@ use homing_settings::table::{self, HEALTH_KEYS, LISTENER_KEYS, ListenerKey, Spec
 
 #[derive(Subcommand)]
 pub(super) enum ConfigCommand {
+    /// Write the files of a whole site: for the proxies, Dovecot and Postfix. It overwrites nothing.
+    Init(operator::InitArgs),
     /// Print an example file: configuration, Dovecot include, systemd unit, alerts, Grafana dashboard.
     Example(example::ExampleArgs),
     /// Explain a setting: its purpose, its default and its values.
@@ -24,6 +26,7 @@ pub(super) enum ConfigCommand {
 
 pub(super) fn run(command: ConfigCommand) -> ExitCode {
     match command {
+        ConfigCommand::Init(args) => operator::exit(operator::init(&args)),
         ConfigCommand::Example(args) => example::example(&args),
         ConfigCommand::Explain { name } => explain(name.as_deref()),
         ConfigCommand::Show(args) => operator::exit(operator::show_config(&args)),

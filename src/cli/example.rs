@@ -6,12 +6,15 @@ use clap::Args;
 
 use super::USAGE;
 
+/// The file that the packages install as the configuration.
+pub(super) const SHIPPED_CONFIG: &str = include_str!("../../dist/homing.toml");
+
 /// Name, what it is for, and the text.
 const FILES: [(&str, &str, &str); 14] = [
     (
         "homing.toml",
         "configuration of one proxy, with every default",
-        include_str!("../../dist/homing.toml"),
+        SHIPPED_CONFIG,
     ),
     (
         "tier.toml",

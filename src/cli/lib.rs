@@ -97,7 +97,7 @@ enum Command {
     Demo(demo::DemoArgs),
     #[command(flatten)]
     Grouped(operator::GroupedCommand),
-    /// The configuration: example, explain, show, import.
+    /// The configuration: init, example, explain, show, import.
     #[command(subcommand)]
     Config(config::ConfigCommand),
     #[command(flatten)]

@@ -1,4 +1,6 @@
-//! Randomness from the kernel, for seeds.
+//! Randomness from the kernel, for seeds and secrets.
+
+use std::io;
 
 use rustix::rand::{GetRandomFlags, getrandom};
 
@@ -11,4 +13,16 @@ pub fn seed() -> u64 {
     } else {
         crate::clock::mono().0 ^ u64::from(std::process::id()) << 32
     }
+}
+
+/// 256 random bits in hexadecimal. Waits until the kernel has them.
+///
+/// # Errors
+/// The kernel gives none.
+pub fn secret() -> io::Result<String> {
+    let mut bytes = [0u8; 32];
+    if getrandom(&mut bytes, GetRandomFlags::empty())? < bytes.len() {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    Ok(String::from_iter(bytes.map(|byte| format!("{byte:02x}"))))
 }

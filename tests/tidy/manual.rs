@@ -5,8 +5,7 @@ use std::fmt::Write;
 use std::fs;
 use std::path::Path;
 
-use homing_kit::e2e::Version;
-use homing_kit::manual::{self, block, blocks, dovecot_block};
+use homing_kit::manual::{self, block, blocks};
 
 use super::{files, say};
 
@@ -20,29 +19,6 @@ fn is_in(parts: &[&str], page: &str) -> bool {
     parts.iter().any(|part| page.starts_with(part))
 }
 
-/// A start page needs no other page, so it has copies of the guides' lines.
-fn copies_in_start_pages() -> Vec<String> {
-    let mut pairs = vec![[
-        block(
-            "docs/start/three-proxies.md",
-            "postfix",
-            "virtual_transport",
-        ),
-        block("docs/guides/delivery.md", "postfix", "virtual_transport"),
-    ]];
-    pairs.extend([Version::V23, Version::V24].map(|version| {
-        [
-            dovecot_block("docs/start/one-proxy.md", version, "process_min_avail"),
-            dovecot_block("docs/guides/backends.md", version, "process_min_avail"),
-        ]
-    }));
-    let checked = |[copy, original]: [String; 2]| {
-        assert!(copy.ends_with(&original), "{copy} differs from {original}");
-        copy
-    };
-    pairs.into_iter().map(checked).collect()
-}
-
 #[test]
 fn the_manual_has_the_packages_line_for_needrestart() {
     let line = block("docs/operate/upgrades.md", "perl", "nrconf");
@@ -52,7 +28,6 @@ fn the_manual_has_the_packages_line_for_needrestart() {
 #[test]
 fn no_block_stands_twice() {
     let (mut seen, mut faults) = (BTreeMap::new(), Vec::new());
-    let copies = copies_in_start_pages();
     for page in manual::pages() {
         // The README repeats the first steps.
         if page == "README.md" {
@@ -63,7 +38,6 @@ fn no_block_stands_twice() {
             let mut lines = Vec::from_iter(block.lines().map(str::trim));
             lines.retain(|line| !line.is_empty() && !line.starts_with('#'));
             if lines.len() >= REPEATED_LINES
-                && !copies.iter().any(|copy| copy == block)
                 && let Some(first) = seen.insert(lines.join("\n"), page.clone())
             {
                 faults.push(format!("{page} repeats a block of {first}: {}", lines[0]));

@@ -10,6 +10,7 @@
 //! | `failure` | how a command fails; exit codes |
 //! | `backends` | the commands about backends |
 //! | `users` | the commands about users |
+//! | `init` | `homing config init` |
 //! | `login_check` | `homing check --login` |
 //! | `ring` | the commands about the ring |
 //! | `proxy` | the commands about a running proxy: sessions, bans, listeners |
@@ -19,6 +20,7 @@ mod connection;
 mod display;
 mod failure;
 mod grouped;
+mod init;
 mod login_check;
 mod options;
 mod proxy;
@@ -33,6 +35,7 @@ pub(super) use connection::client::Client;
 pub(super) use connection::place::Place;
 pub(super) use failure::Failure;
 pub(super) use grouped::{GroupedCommand, TierCommand};
+pub(super) use init::{InitArgs, run as init};
 pub(super) use login_check::LoginArgs;
 pub(super) use options::args::OperatorCommand;
 pub(super) use proxy::trust::remarks as trust_remarks;

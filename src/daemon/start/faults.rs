@@ -39,7 +39,7 @@ use homing_settings::{Config, FlushUri, Listener, ListenerKind};
 /// The account that the packages create.
 const OWN_USER: &str = "homing";
 /// The remedy for a system without that account.
-pub(crate) const CREATE_ACCOUNT: &str =
+pub const CREATE_ACCOUNT: &str =
     "create Homing's account by `useradd --system --user-group --shell /usr/sbin/nologin homing`";
 /// How long the keeper may take to answer a question about certificates. No client waits for that.
 const KEEPER_ANSWER_MS: u16 = 20_000;

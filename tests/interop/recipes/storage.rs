@@ -23,6 +23,8 @@ fn mount(site: &Site, backend: &str, directory: &str) {
     machine::shell(&format!("ln -sfn {directory} {root}/mount-{backend}"));
 }
 
+const FOR_PROXIES: &str = "login_trusted_networks = 10.1.0.0/24\nservice lmtp {\n inet_listener lmtp {\n port = 24\n }\n}\n";
+
 /// A Dovecot of the packages' test, with what the pages add.
 fn start_backend(site: &Site, address: &str, version: Version, original: &str) -> Dovecot {
     let root = site.path().display();
@@ -34,7 +36,7 @@ fn start_backend(site: &Site, address: &str, version: Version, original: &str) -
             .replace("vmail", "mail")
     };
     mount(site, address, "storage");
-    let account = block("docs/start/one-proxy.md", "bash", "health-user");
+    let account = block("docs/start/production.md", "bash", "health-user");
     machine::shell(&localise(&format!(
         "mkdir -p /etc/dovecot/conf.d; cd /etc/dovecot
          openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=backend \
@@ -43,12 +45,10 @@ fn start_backend(site: &Site, address: &str, version: Version, original: &str) -
          systemctl() {{ :; }}
          {account}"
     )));
-    let local = block("docs/start/one-proxy.md", "conf", "login_trusted_networks")
-        + &block("docs/start/three-proxies.md", "conf", "service lmtp");
-    let userdb = dovecot_block("docs/start/one-proxy.md", version, "userdb");
+    let userdb = dovecot_block("docs/start/production.md", version, "userdb");
     for (name, text) in [
         ("users", USERS),
-        ("local.conf", &local),
+        ("local.conf", FOR_PROXIES),
         ("conf.d/00-health.conf", &userdb),
     ] {
         fs::write(format!("{etc}/{name}"), localise(text)).expect("a file");
@@ -63,25 +63,22 @@ fn start_backend(site: &Site, address: &str, version: Version, original: &str) -
     })
 }
 
-/// The table that the start pages append.
-fn storage_check() -> String {
-    let tables = block("docs/guides/health-checks.md", "toml", "password_file");
-    let last = tables.rfind("[[health_check]]").expect("a table");
-    tables[last..].replace("20 s", "10 s")
-}
-
+/// The start page's file without doveadm, and with the tables of the storage check.
 fn start_proxy(host: u8) -> Homing {
-    let mut settings = block("docs/start/three-proxies.md", "toml", "proxies =")
+    let settings = block("docs/start/three-proxies.md", "toml", "proxies =")
+        .replace("\ndoveadm_", "\n# doveadm_")
         .replace("*:24", &format!("10.1.0.{host}:24"))
+        .replace(
+            "\"imap\"",
+            &format!("\"imap\"\naddress = \"10.1.0.{host}:143\""),
+        )
         .replace("127.0.0.1:", &format!("127.0.0.{host}:"));
-    for (kind, port) in [("imap", 143), ("ring", 9090), ("health", 9092)] {
-        let line = format!("type = \"{kind}\"");
-        settings = settings.replace(
-            &line,
-            &format!("address = \"10.1.0.{host}:{port}\"\n{line}"),
-        );
-    }
-    machine::start_homing(&[&settings, &storage_check()])
+    let ring = [("ring", 9090), ("health", 9092)].map(|(kind, port)| {
+        format!("[[listener]]\ntype = \"{kind}\"\naddress = \"10.1.0.{host}:{port}\"\n")
+    });
+    let checks =
+        block("docs/guides/health-checks.md", "toml", "password_file").replace("20 s", "10 s");
+    machine::start_homing(&[&settings, &ring.concat(), &checks])
 }
 
 fn opens_inbox() -> bool {

@@ -39,7 +39,7 @@ fn server(certificate: &Certificate, key: &KeyPair) -> Arc<ServerConfig> {
 }
 
 /// A server with an expired self-signed certificate for a name that nobody expects, and that certificate in PEM.
-fn self_signed() -> (Arc<ServerConfig>, String) {
+pub(super) fn self_signed() -> (Arc<ServerConfig>, String) {
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new(["backend.example.org".to_owned()]).unwrap();
     homing_kit::authority::expired(&mut params);
@@ -48,7 +48,7 @@ fn self_signed() -> (Arc<ServerConfig>, String) {
 }
 
 /// A server with a certificate for imap.example.org, and its CA in PEM.
-fn from_ca() -> (Arc<ServerConfig>, String) {
+pub(super) fn from_ca() -> (Arc<ServerConfig>, String) {
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params

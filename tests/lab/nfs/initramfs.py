@@ -51,20 +51,20 @@ def add_modules(root: Path, version: str) -> None:
     subprocess.run([BUSYBOX, "depmod", "-b", root, version], check=True)
 
 
-def add_dovecot(root: Path) -> None:
+def add_dovecot(root: Path, settings: str) -> None:
     files = DOVECOT_PROGRAMS + [path for path in DOVECOT_DIRECTORY.rglob("*") if path.is_file()]
     add_host_libraries(root, files, has_scripts=True)
     for path in files:
         copy(path, root / path.relative_to("/"))
-    (root / "etc/dovecot/dovecot.conf").write_text((HERE / "dovecot.conf").read_text() + manual.DOVECOT)
+    (root / "etc/dovecot/dovecot.conf").write_text(settings + (HERE / "dovecot.conf").read_text())
     # The recipe's userdb is only an example, and dovecot.conf has its field.
     sharing = manual.SHARING_DOVECOT.partition("userdb {")[0].replace("/srv/mail/", "/srv/nfs4/")
     (root / "etc/dovecot/sharing.conf").write_text(sharing)
     add_accounts(root, USERS)
 
 
-def build(directory: Path) -> Image:
-    """Writes the initramfs into this directory."""
+def build(directory: Path, settings: str) -> Image:
+    """Writes the initramfs into this directory. `settings`: the start of Dovecot's configuration."""
     (kernel,) = UNPACKED.glob("boot/vmlinuz-*")
     root = directory / "guest"
     for name in ("dev", "etc/dovecot", "proc", "run", "sys", "tmp", "var/lib/dovecot"):
@@ -72,6 +72,6 @@ def build(directory: Path) -> Image:
     (root / "var/run").symlink_to("/run")
     add_busybox(root)
     add_modules(root, kernel.name.removeprefix("vmlinuz-"))
-    add_dovecot(root)
+    add_dovecot(root, settings)
     (root / "etc/fstab").write_text(manual.FSTAB)
     return Image(kernel, pack(root, HERE / "init.sh", BUSYBOX))

@@ -14,7 +14,6 @@ def value(settings: str, name: str) -> str:
 
 
 FSTAB = block("docs/guides/nfs.md", "fstab", "nfs")
-DOVECOT = block("docs/guides/nfs.md", "dovecot-2.3", "mmap_disable")
 HOMING = block("docs/guides/nfs.md", "toml", "backends =")
 HOMING_FENCE = block("docs/guides/nfs.md", "toml", "health_fence_command")
 SHARING_DOVECOT = block("docs/guides/shared-folders.md", "dovecot-2.3", "imapc")

@@ -10,6 +10,7 @@ import subprocess
 from pathlib import Path
 
 import manual
+import site_files
 from parts.ports import accepts
 from parts.secret_files import secret_file
 from parts.waiting import Void
@@ -96,7 +97,7 @@ class Ring:
     def __init__(self, program: Path, settings: str, directory: Path) -> None:
         self._program = program
         directory.mkdir()
-        password_file = secret_file(directory / "doveadm-password", manual.value(manual.DOVECOT, "doveadm_password"))
+        password_file = secret_file(directory / "doveadm-password", site_files.doveadm_password(directory.parent))
         ring_secret = secret_file(directory / "ring-secret", secrets.token_hex(32))
         published_path = manual.value(manual.HOMING, "doveadm_backend_password_file")
         # The guests have no certificates.

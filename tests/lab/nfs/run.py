@@ -25,6 +25,7 @@ import host
 import initramfs
 import manual
 import report
+import site_files
 from backend import Backend
 from cases import CASES, CONTROL, ON_REQUEST, Outcome, Rig, run_case, run_control
 from clients import Storage
@@ -37,7 +38,7 @@ def start_rig(program: Path, directory: Path) -> Rig:
     """Returns when both Dovecots answer."""
     host.make_networks()
     host.start_nfs_server(directory)
-    image = initramfs.build(directory)
+    image = initramfs.build(directory, site_files.write(program, directory))
     backends = [Backend(address, image, directory) for address in manual.BACKENDS]
     for backend in backends:
         backend.power_on()

@@ -1,14 +1,6 @@
 # shellcheck shell=sh disable=SC2034,SC2154 # run.sh reads this file, and has the functions and variables
 # Builds the production example from its page, and hands the site to tests/lab/days.
 
-# skip_to WORD: passes over the page's blocks before the first one that has this word.
-skip_to() {
-    until marked_blocks "$((blocks + 1))" | grep -qF -- "$1"; do
-        blocks=$((blocks + 1))
-        [ "$blocks" -lt "$(marked_blocks)" ] || fail "$page has no block with $1"
-    done
-}
-
 # Homing's unit gets clocks that the test can move.
 install_shifted_clocks() {
     install -m 644 "$work/clocks.so" "$inside/opt/clocks.so"
@@ -30,12 +22,6 @@ test_days() {
     for machine in $proxy1 $proxy2 $proxy3; do on "$machine" install_shifted_clocks; done
     open_page install.md
     take "apt install"
-    open_page one-proxy.md
-    skip_to "userdb {"
-    take "userdb {" "userdb health" health-user
-    for machine in $proxy1 $proxy2 $proxy3; do
-        echo long-random-password > "/proc/$machine/root/etc/homing/health-password"
-    done
     build_production
     say "the production example stands after $(($(date +%s) - since)) s"
     # shellcheck disable=SC2086 # a list of words

@@ -64,6 +64,27 @@ address_of() {
     echo "$cable" | sed "s/.* $1 \([^ ]*\).*/\1/"
 }
 
+# add_accounts NAME...: system users at both backends, whose password is "secret". Debian's own settings serve them.
+add_accounts() {
+    hash=$(openssl passwd -1 secret)
+    for name in "$@"; do
+        next_uid=$((${next_uid:-2000} + 1))
+        install -d -o "$next_uid" -g "$next_uid" "$HOST_MAIL/home/$name"
+        for machine in $backend1 $backend2; do
+            echo "$name:x:$next_uid:$next_uid::/srv/mail/home/$name:/usr/sbin/nologin" >> "/proc/$machine/root/etc/passwd"
+            echo "$name:$hash:20000:0:99999:7:::" >> "/proc/$machine/root/etc/shadow"
+        done
+    done
+}
+
+# Debian's Dovecot with its own settings, as if the package for submission were not installed, and with shared INBOXes.
+as_stock_backend() {
+    install -d -m 2775 -g 8 "$HOST_MAIL/spool"
+    must in_it sh -ec 'rm -r /var/mail /usr/share/dovecot/protocols.d/submissiond.protocol
+        ln -s /srv/mail/spool /var/mail
+        systemctl restart dovecot'
+}
+
 # as_backend VERSION: Debian's unit, a self-signed certificate, and users whose password is "secret".
 as_backend() {
     cp "$here/site-$1.conf" "$inside/etc/dovecot/dovecot.conf"
@@ -118,8 +139,6 @@ boot_site() {
             wait_for "a cable" nsenter -t "$machine" -n ip route replace "$network" dev cable 2> /dev/null
         done
     done
-    on "$backend1" as_backend 2.3
-    on "$backend2" as_backend 2.4
     for machine in $proxy1 $proxy2 $proxy3; do
         must_not on "$machine" exists /usr/sbin/dovecot
         cp "$package" "/proc/$machine/root/root/"

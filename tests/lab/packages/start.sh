@@ -1,14 +1,13 @@
 # shellcheck shell=sh disable=SC2016,SC2030,SC2031,SC2034,SC2154 # run.sh reads this file, and has the functions and variables
 # The pages of docs/start, block by block as they stand, on the hosts of site.sh. The first line of a block says where
 # it belongs: `# on HOSTS` is run, `# FILE on HOSTS` is written, and `# add to FILE on HOSTS` is appended.
-# `# above the first table of FILE on HOSTS` is inserted there. A block of `text` is the output of the block before it.
+# A block of `text` is the output of the block before it.
 
 # hosts_of WORDS: the first processes of the hosts that the pages mean.
 hosts_of() {
     case $1 in
     "all proxies") echo "$proxy1 $proxy2 $proxy3" ;;
     "the first proxy" | "the admin host") echo "$proxy1" ;;
-    "the two new proxies") echo "$proxy2 $proxy3" ;;
     "both backends") echo "$backend1 $backend2" ;;
     "backends with Dovecot 2.3") echo "$backend1" ;;
     "backends with Dovecot 2.4") echo "$backend2" ;;
@@ -53,7 +52,6 @@ apply_block() {
     case $head in
     "# on "*) script="cd; $(cat "$work/block")" ;;
     "# add to "*) script="cat >> $file" ;;
-    "# above the first table of "*) script="sed -i \"\$((\$(grep -n -m 1 '^\[' $file | cut -d: -f1) - 1))r /dev/stdin\" $file" ;;
     *) script="cat > $file" ;;
     esac
     machines=$(hosts_of "${head#* on }")
@@ -81,6 +79,7 @@ masked() {
         -e 's/ [0-9]+\.[0-9]+\.[0-9]+( \(.*\))?$/ VERSION/' \
         -e 's/[0-9-]{10} [0-9:]{8} [-+][0-9:]{5}/TIME/' \
         -e 's/; for [0-9][^.]*\./; for SOME TIME./' \
+        -e 's/sha256:.*/FINGERPRINT/' \
         -e 's/(imap-143|lmtp-24|storage):/CHECK:/'
 }
 
@@ -108,7 +107,7 @@ compare_output() {
 
 # Runs the last block at the first proxy, on a terminal: a pipe would get the tables for scripts.
 run_at_terminal() {
-    on "$proxy1" in_it script -qec "stty cols 100 rows 40; $(cat "$work/block")" /dev/null
+    on "$proxy1" in_it script -qec "cd; stty cols 100 rows 40; $(cat "$work/block")" /dev/null
 }
 
 prints_as_shown() {
@@ -169,26 +168,50 @@ take_at_terminal() {
     must grep -q 'login tests passed' "$work/said"
 }
 
-# The next block, at the first proxy. It asks whether to pin the keys of both backends.
-trust_backends() {
+# take_init [ANSWER]: the next block, at a terminal of the first proxy. ANSWER is for the question about domains.
+take_init() {
     for backend in 10.2.0.11 10.2.0.12; do wait_for "backend $backend" connects "$proxy1" "$backend:143"; done
-    next_block "backend trust"
+    next_block "config init"
     : > "$work/said"
     # shellcheck disable=SC2094 # The keyboard waits for what the screen shows.
     {
-        wait_for "question" grep -q 'Pin 2 keys' "$work/said"
-        echo y
+        [ $# = 0 ] || wait_for "question" grep -q 'have a domain' "$work/said"
+        [ $# = 0 ] || echo "$1"
     } | run_at_terminal >> "$work/said" 2>&1 ||
         on "$proxy1" fail "block $blocks of $page: $(cat "$work/said")"
-    must grep -q '2 keys pinned' "$work/said"
+    tr -d '\r' < "$work/said" > "$work/printed"
 }
 
-# The page has the pins of the first proxy copied to the others.
-copy_pins() {
-    must grep -qF 'and `/etc/homing/homing.pins` with' "$here/../../../$page"
-    for machine in $proxy2 $proxy3; do
-        must cp -p "/proc/$proxy1/root/etc/homing/homing.pins" "/proc/$machine/root/etc/homing/"
+# Runs the commands that `config init` has printed, but for the login test. The hosts have no sshd, so `ssh` enters one.
+run_printed_commands() (
+    # shellcheck disable=SC2329 # The commands call it.
+    ssh() {
+        machine=$(echo "$cable " | sed "s/.* \([0-9]*\) ${1#root@} .*/\1/")
+        on "$machine" in_it sh -c "$2"
+    }
+    for program in tar homing systemctl; do
+        eval "$program() { on $proxy1 in_it sh -c 'cd; exec \"\$@\"' sh $program \"\$@\"; }"
     done
+    cd "/proc/$proxy1/root/root" || exit
+    sed -n '/^What is left/q; /--login USER/d; s/^    //p' "$work/printed" | sed 's/|| break/|| exit/' > "$work/commands"
+    must test -s "$work/commands"
+    while IFS= read -r command <&3; do
+        (eval "$command") > "$work/said" 2>&1 || on "$proxy1" fail "$command: $(cat "$work/said")"
+    done 3< "$work/commands"
+)
+
+# The backends have no nft. A proxy has, and the rule must then cut off the clients that the proxy has.
+firewall_cuts_off_clients() {
+    sed -n '/^  table inet/,$p' "$work/printed" | on "$proxy3" must in_it nft -f -
+    must_not connects "$client" 10.1.0.4:143
+    must connects "$proxy1" 10.1.0.4:143
+    on "$proxy3" must in_it nft delete table inet homing
+}
+
+objects_only_to_the_certificate() {
+    must_not on "$proxy1" in_it homing check --security > "$work/said" 2>&1
+    must grep -q 'self-signed certificate' "$work/said"
+    [ "$(grep -c 'fix:' "$work/said")" = 1 ] || fail "check --security: $(cat "$work/said")"
 }
 
 # shows PATTERN: the last block succeeds, and prints that.
@@ -210,10 +233,6 @@ backends_with_logins() {
 
 has_one_backend() {
     [ "$(backends_with_logins | wc -l)" = 1 ]
-}
-
-is_back() {
-    on "$proxy2" in_it homing status 2> /dev/null | grep -q "^$1 .* up "
 }
 
 # Whether the first proxy has both backends up, and the last probe of each check has passed. A probe that meets a restart
@@ -251,78 +270,83 @@ shipped_file_starts() {
     rm -f "$inside"/var/lib/homing/*
 }
 
+# Debian's untouched Dovecots, with system users.
 one_proxy_page() {
+    for machine in $backend1 $backend2; do on "$machine" as_stock_backend; done
+    add_accounts ann
     open_page one-proxy.md
-    take backends login_trusted_networks service_count restart_request_count "restart dovecot"
-    trust_backends
-    take "homing check" curl
+    take_init no
+    must grep -q 'serve imap, pop3, managesieve' "$work/printed"
+    run_printed_commands
+    take curl
     must grep -q INBOX "$work/said"
-    wait_for "login at one backend" has_one_backend
-    home=$(backends_with_logins)
-    if [ "$home" = "$backend1" ]; then address=10.2.0.11; else address=10.2.0.12; fi
     take "user show"
-    must grep -q "$address" "$work/said"
-    take_until_as_shown "homing status"
-    take "userdb {" "userdb health" health-user
-    add_checks 1 "$proxy1"
-    take health-password
-    wait_for "the storage check" passes_storage_check "$proxy1"
+    must grep -q 'backend 10\.2\.0\.1[12]' "$work/said"
     wait_for "checks that pass" passes_all_checks
-    take_at_terminal "check --login"
-    compare_output
-    take http_tokens "homing upgrade"
+    take_until_as_shown "homing status"
+    take_at_terminal --all-backends
+    objects_only_to_the_certificate
     # The hosts have no sshd. The browser's requests begin where the tunnel ends.
     next_block "ssh -L 8080:127.0.0.1:8080"
-    must opens_dashboard "$proxy1" "$(sed -n 's/^dashboard read //p' "$work/said")"
+    must opens_dashboard "$proxy1" "$(sed -n 's/^dashboard read //p' "/proc/$proxy1/root/etc/homing/tokens")"
     close_page
 }
 
+# The same Dovecots with IMAP alone, and with system users whose names have a domain.
 three_proxies_page() {
-    open_page three-proxies.md
-    take proxies
-    add_checks 2 "$proxy1" "$proxy2" "$proxy3"
-    copy_pins
-    take "service lmtp" "restart dovecot" ring-secret
-    for machine in $proxy2 $proxy3; do
-        on "$machine" must in_it install -m 640 -g homing /dev/null /etc/homing/ring-secret
-        must cp "/proc/$proxy1/root/etc/homing/ring-secret" "/proc/$machine/root/etc/homing/ring-secret"
+    for machine in $backend1 $backend2; do
+        on "$machine" must in_it sh -ec 'cd /usr/share/dovecot/protocols.d
+            rm pop3d.protocol managesieved.protocol
+            rm /etc/dovecot/conf.d/99-homing.conf /etc/dovecot/conf.d/20-managesieve.conf
+            systemctl restart dovecot'
     done
-    take tokens "homing check"
-    take_until_as_shown "proxy list"
-    for backend in 10.2.0.11 10.2.0.12; do wait_for "backend $backend" is_back "$backend"; done
-    take virtual_transport sendmail
+    add_accounts ann@example.org
+    open_page three-proxies.md
+    take_init
+    compare_output
+    run_printed_commands
+    next_block proxies
+    for machine in $proxy1 $proxy2 $proxy3; do
+        sed 1d "$work/block" | must diff -u - "/proc/$machine/root/etc/homing/homing.toml"
+    done
+    wait_for "three proxies that serve" all_serve
+    take sendmail
     next_block curl
     wait_for "the first mail" shows 'first mail'
     must reads_mail 10.1.0.3
     must has_one_backend
+    home=$(backends_with_logins)
+    if [ "$home" = "$backend1" ]; then address=10.2.0.11; else address=10.2.0.12; fi
     on "$home" wait_logged dovecot "lmtp(ann@example.org).* saved mail"
-    take "user show"
-    must grep -q 250 "$work/said"
+    wait_for "checks that pass" passes_all_checks
+    take_at_terminal --all-backends
+    compare_output
+    objects_only_to_the_certificate
+    firewall_cuts_off_clients
 
     take "stop dovecot"
     wait_for "failover" on "$proxy1" in_it sh -c "homing backend health | grep -q '$address .*down by health'"
     wait_for "login after the failover" reads_mail 10.1.0.4
-    on "$((backend1 + backend2 - home))" wait_logged dovecot "user=<ann@example.org>"
     take_until_as_shown "homing status"
     take "start dovecot"
+    must on "$proxy1" in_it homing backend health "$address" --wait --timeout "$PATIENCE" > "$work/said"
     wait_for "return of the backend" passes_all_checks
-    take_at_terminal --all-backends
-    compare_output
-    wait_for "the storage check" passes_storage_check "$proxy1" "$proxy2" "$proxy3"
-    must test -d "$HOST_MAIL/health-backend3" -a -d "$HOST_MAIL/health-backend4"
     close_page
+    holds_many_sessions 10.1.0.3 10.2.0.11 10.2.0.12
+    holds_many_sessions 10.1.0.3 10.2.0.12 10.2.0.11
 }
 
-# The production example begins with hosts that have the package and nothing else.
-forget_three_proxies() {
+# Each page begins with hosts that have the package and nothing else.
+forget_site() {
     stops=
     for machine in $proxy1 $proxy2 $proxy3; do
-        must rm "/proc/$machine/root/etc/homing/homing.pins"
-        on "$machine" in_it sh -c 'systemctl disable --now homing 2> /dev/null; rm /var/lib/homing/*' &
+        on "$machine" in_it sh -c 'systemctl disable --now homing 2> /dev/null
+            rm -rf /var/lib/homing/* /etc/homing/*
+            install -m 644 /usr/share/homing/homing.toml /etc/homing/' &
         stops="$stops $!"
     done
     for stop in $stops; do must wait "$stop"; done
-    sed -i '/^# add to/,$d' "/proc/$mta/root/etc/postfix/main.cf"
+    sed -i '/^virtual_\|^lmtp_/d' "/proc/$mta/root/etc/postfix/main.cf"
 }
 
 # The page's table of files, from the admin host.
@@ -353,11 +377,13 @@ connects() {
 
 # The steps of the production example, up to its checks.
 build_production() {
+    on "$backend1" as_backend 2.3
+    on "$backend2" as_backend 2.4
     open_page production.md
     take "proxy certificates"
     copy_files
     take "ssl = required" ssl_cert ssl_server_cert_file "restart dovecot"
-    take proxies
+    take "userdb {" "userdb health" health-user health-password proxies
     add_checks 2 "$proxy1" "$proxy2" "$proxy3"
     take "table inet" "check --security" "listen imap" "restart haproxy"
     cp "/proc/$proxy1/root/usr/share/homing/homing-alerts.yml" "/proc/$monitor/root/etc/prometheus/"
@@ -366,28 +392,24 @@ build_production() {
     take lmtp_tls sendmail scrape_configs "restart prometheus"
 }
 
-# holds_many_sessions BACKEND OTHER: new users go to the first address alone.
+# holds_many_sessions ADDRESS BACKEND OTHER: clients connect to ADDRESS, and new users go to BACKEND alone.
 holds_many_sessions() {
+    entrance=$1
+    shift
     names=$(seq -f "at-$1-%g@example.org" 30)
-    for machine in $backend1 $backend2; do
-        for name in $names; do
-            echo "$name:{PLAIN}secret:8:8::/srv/mail/$name"
-        done >> "/proc/$machine/root/etc/dovecot/users"
-    done
-    must on "$proxy1" in_it homing backend weight "$2" 0 > "$work/said"
-    # Dovecot looks at its file once a second.
-    sleep 1
     # shellcheck disable=SC2086 # a list of words
-    nsenter -t "$client" -n python3 -B "$here/../days/many.py" 10.4.0.2 $names > "$work/said" 2>&1 ||
+    add_accounts $names
+    must on "$proxy1" in_it homing backend weight "$2" 0 > "$work/said"
+    # shellcheck disable=SC2086 # a list of words
+    nsenter -t "$client" -n python3 -B "$here/../days/many.py" "$entrance" $names > "$work/said" 2>&1 ||
         on "$proxy1" fail "$1 does not hold 300 sessions: $(tail -n 3 "$work/said")"
     must on "$proxy1" in_it homing backend weight "$2" 100 > "$work/said"
 }
 
 production_page() {
     build_production
-    wait_for "a login through HAProxy" reads_mail mail.example.org
     next_block curl
-    wait_for "the mail through HAProxy" shows 'SEARCH 2'
+    wait_for "the mail through HAProxy" shows 'SEARCH 1'
     take "homing status"
     take_at_terminal "check --login"
     must opens_dashboard "$monitor" "$(cat "/proc/$proxy1/root/root/token")" --cacert /etc/prometheus/homing-ca.pem
@@ -406,15 +428,13 @@ production_page() {
     must_not connects "$client" 10.1.0.2:993
     wait_for "metrics of three proxies" scrapes_three_proxies
     wait_for "the storage check" passes_storage_check "$proxy1" "$proxy2" "$proxy3"
-    holds_many_sessions 10.2.0.11 10.2.0.12
-    holds_many_sessions 10.2.0.12 10.2.0.11
 }
 
 # No mail, password or user name of any page has crossed the network in clear text, but from the MTA.
 wire_is_private() {
     must python3 -B "$here/wire.py" "$work/wire" 10.3.0.2 "first mail" secret long-random-password \
         ann@example.org health@example.org > "$work/ports"
-    for port in 24 143 993 9090 9092; do
+    for port in 24 143 993 9090 9092 24245; do
         must grep -qw "$port" "$work/ports"
     done
 }
@@ -429,8 +449,9 @@ test_start() {
     install_page
     on "$proxy2" shipped_file_starts
     one_proxy_page
+    forget_site
     three_proxies_page
-    forget_three_proxies
+    forget_site
     production_page
     wire_is_private
     halt

@@ -14,11 +14,10 @@ const ABOVE_THE_TABLES: &str = "# above the first table";
 const RING_PAGE: &str = "docs/start/three-proxies.md";
 
 /// The configuration files that an operator may have, each with its origin.
-fn readers_files() -> [(&'static str, String); 3] {
+fn readers_files() -> [(&'static str, String); 2] {
     let of_page = |page: &'static str| (page, manual::block(page, "toml", WHOLE_FILE));
     [
         ("dist/homing.toml", manual::read("dist/homing.toml")),
-        of_page("docs/start/one-proxy.md"),
         of_page(RING_PAGE),
     ]
 }
@@ -87,7 +86,7 @@ fn blocks_of_settings_can_be_pasted() {
                 continue;
             }
             count += 1;
-            // The README says in words that its four lines are a whole file.
+            // The README says in words that its five lines are a whole file.
             let found = if block.starts_with(WHOLE_FILE) || page == "README.md" {
                 fault(block, block)
             } else {

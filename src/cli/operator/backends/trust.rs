@@ -24,7 +24,7 @@ use homing_wire::identity::BackendId;
 use homing_wire::name_text::prefixed_name;
 use homing_wire::words::counted;
 
-const HEADING: &str = "# The keys that `homing backend trust` has pinned. Delete a line to end the trust in its key.\n";
+pub(crate) const HEADING: &str = "# The keys that `homing backend trust` has pinned. Delete a line to end the trust in its key.\n";
 /// Homing's user must read the file, which holds no secret.
 const MODE: u32 = 0o644;
 /// Most names of a certificate that are shown. A hoster's may have a hundred.

@@ -60,7 +60,23 @@ const ELSEWHERE: [(&str, &str); 19] = [
 ];
 
 /// Commands whose words stand one by one in a test: the command, the file, and the text that is there.
-const WORD_BY_WORD: [(&str, &str, &str); 27] = [
+const WORD_BY_WORD: [(&str, &str, &str); 30] = [
+    (
+        "homing config init",
+        "tests/lab/packages/start.sh",
+        "config init",
+    ),
+    (
+        "homing config init FOLDER",
+        "tests/lab/packages/start.sh",
+        "config init",
+    ),
+    (
+        "homing config init site/ --proxies 10.1.0.2-10.1.0.4 --backends 10.2.0.11-10.2.0.30 --domain example.org \
+         --mta 10.3.0.2",
+        "tests/lab/packages/start.sh",
+        "config init",
+    ),
     ("homing demo", ".ci/run", "--release -- demo"),
     (
         "homing user trace ann",
