@@ -38,6 +38,7 @@ CERTIFICATE = ["openssl", "req", "-x509", "-nodes", "-days", "30", "-subj", "/CN
                "-addext", "subjectAltName=DNS:mail.example", "-newkey"]
 HOMING = """
 director_mail_servers = "{backends}"
+distinct_domainless_names = true
 user = "nobody"
 ssl_server_cert_file = "{dir}/cert.pem"
 ssl_server_key_file = "{dir}/key.pem"

@@ -99,7 +99,7 @@ def start_homing(build: Target, number: int, row: Row, stack: contextlib.ExitSta
     settings = f"imap_backend_port = {proxy_targets.STARTTLS_PORT}\n" if row.has_backend_tls else ""
     if row.has_terse_backends:
         settings = f"imap_backend_port = {proxy_targets.TERSE_PORT}\n"
-    text = f"{settings}distinct_domainless_names = true\n{build.text}{LMTP_LISTENER}"
+    text = f"{settings}{build.text}{LMTP_LISTENER}"
     if not row.has_fencing:
         return stack.enter_context(Running(dataclasses.replace(build, text=text), number))
     members = " ".join(f"{net}.{number + 1}" for net in RING_NETS)

@@ -39,6 +39,7 @@ MAX_UNSENT = 10 * BATCH
 NEW_USER_PAUSE = 0.2
 PROXY = """
 backends = "{backends}"
+distinct_domainless_names = true
 mail_backends_without_tls = "{backends}"
 user = "nobody"
 cores = 1

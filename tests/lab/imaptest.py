@@ -60,6 +60,7 @@ service imap {{
 """
 HOMING = """
 director_mail_servers = "{backends}"
+distinct_domainless_names = true
 user = "nobody"
 ssl_server_cert_file = "{dir}/cert.pem"
 ssl_server_key_file = "{dir}/key.pem"

@@ -62,6 +62,7 @@ userdb {{
 """
 HOMING = """
 director_mail_servers = "{backends}"
+distinct_domainless_names = true
 user = "nobody"
 
 [[listener]]

@@ -109,6 +109,7 @@ class Proxy:
         lines = [
             'user = "nobody"',
             "cores = 1",
+            "distinct_domainless_names = true",
             f'user_map = "{self.directory}/users"',
             f'state_path = "{self.directory}/state"',
             settings,

@@ -560,7 +560,7 @@ upgrade_released() {
 # hold_sessions [SETTING...]: starts Homing as a mail proxy, and opens sessions there. Its process is $before.
 hold_sessions() {
     {
-        printf '%s\n' 'director_mail_servers = "127.0.0.11-127.0.0.13"' "$@"
+        printf '%s\n' 'director_mail_servers = "127.0.0.11-127.0.0.13"' 'distinct_domainless_names = true' "$@"
         printf '[[listener]]\ntype = "imap"\naddress = "127.0.0.1:%s"\n' 143 993
     } > "$inside/etc/homing/homing.toml"
     must in_it systemctl start homing

@@ -16,6 +16,7 @@ sized_down() {
 proxy_before() {
     cat > "$inside/etc/homing/homing.toml" << END
 director_mail_servers = "$1"
+distinct_domainless_names = true
 user = "homing"
 ssl_server_cert_file = "/etc/homing/cert.pem"
 ssl_server_key_file = "/etc/homing/key.pem"
