@@ -13,7 +13,8 @@ class Greeter(socketserver.StreamRequestHandler):
 
     def handle(self) -> None:
         self.wfile.write(b"* OK [CAPABILITY IMAP4rev1] ready\r\n")
-        self.rfile.readline()
+        for line in self.rfile:
+            self.wfile.write(line.split()[0] + b" BAD unknown command\r\n")
 
 
 def write(program: Path, directory: Path) -> str:
