@@ -292,6 +292,11 @@ impl TlsPeer {
                 let remedy = self.name_remedy(&name);
                 format!("certificate not valid for name \"{name}\", only for [{names}]; {remedy}")
             }
+            (why, _) if *why == crate::verifier::NOT_THE_PINNED_KEY && !or_pin.is_empty() => {
+                "its key is not the pinned one: it has a new key, or another server has its address. Compare the \
+                 fingerprint that `homing backend trust` shows"
+                    .into()
+            }
             (Why::UnknownIssuer, _) => format!(
                 "its CA is unknown; add that to {authorities}, and let the server send its intermediate certificates{or_pin}"
             ),

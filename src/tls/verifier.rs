@@ -140,6 +140,14 @@ impl ServerVerifier {
     }
 }
 
+/// A server that has pins shows a self-signed certificate with another key. The usual advice would be to trust it.
+pub(crate) const NOT_THE_PINNED_KEY: CertificateError =
+    CertificateError::ApplicationVerificationFailure;
+
+fn is_self_issued(certificate: &CertificateDer<'_>) -> bool {
+    webpki::EndEntityCert::try_from(certificate).is_ok_and(|it| it.subject() == it.issuer())
+}
+
 fn lazy(make: impl FnOnce() -> Authorities + Send + 'static) -> Arc<LazyAuthorities> {
     Arc::new(LazyLock::new(Box::new(make)))
 }
@@ -162,6 +170,8 @@ impl ServerCertVerifier for ServerVerifier {
         }
         if let Some(named) = authorities.named_itself(certificate) {
             verify_self_signed(&named, name, now)?;
+        } else if !self.pins.is_empty() && is_self_issued(certificate) {
+            return Err(NOT_THE_PINNED_KEY.into());
         } else {
             let parsed = ParsedCertificate::try_from(certificate)?;
             let (roots, all) = (&authorities.roots, self.algorithms.all);

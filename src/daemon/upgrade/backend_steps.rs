@@ -166,10 +166,9 @@ pub fn backend_steps(config: &Config, ports: &[SurveyedPort]) -> Vec<BackendStep
 
 /// The step for a failure that no pin, CA or name mends.
 fn beyond_settings(port: &SurveyedPort) -> Option<BackendStep> {
-    let is_self_signed = port.lacks_pin() && issuer(port).is_none();
     match &port.trust {
         PortTrust::BrokenTls(why) => Some(repair(port, why)),
-        PortTrust::Rejected(why) if !is_self_signed => Some(repair(port, why)),
+        PortTrust::Rejected(why) if !needs_first_pin(port) => Some(repair(port, why)),
         PortTrust::UnknownIssuer(why) | PortTrust::WrongName(why) if port.identity.is_none() => {
             Some(repair(port, why))
         }
@@ -182,10 +181,13 @@ fn issuer(port: &SurveyedPort) -> Option<&str> {
     port.identity.as_ref()?.issuer.as_deref()
 }
 
+/// Another key at a server that has a pin may be another server's.
+fn needs_first_pin(port: &SurveyedPort) -> bool {
+    port.lacks_pin() && issuer(port).is_none() && !port.has_pin
+}
+
 fn pins(ports: &[SurveyedPort]) -> Option<BackendStep> {
-    let self_signed = ports
-        .iter()
-        .filter(|port| port.lacks_pin() && issuer(port).is_none());
+    let self_signed = ports.iter().filter(|port| needs_first_pin(port));
     let servers = BTreeSet::from_iter(self_signed.map(|port| written(&port.server)));
     (!servers.is_empty()).then_some(BackendStep::Pin { servers })
 }

@@ -35,7 +35,7 @@ impl MailProxy {
         let watched = Arc::clone(&known);
         if run_unconfined(move || watched.news().is_some())? {
             // The thread `mail-reload` logs why changed files cannot be used.
-            let _ = reload_link(listeners, &known);
+            let _ = reload_link(listeners, self, &known);
         }
 
         let general = listeners.link();

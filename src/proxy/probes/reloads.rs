@@ -29,23 +29,25 @@ struct RejectedFiles {
     retry_at: Mono,
 }
 
-/// Reads the files of `link` again, and puts them in force.
+/// Reads the files of `link` again, and puts them in force for logins and for doveadm.
 ///
 /// # Errors
 /// A file cannot be used, and `link` stays.
 pub(super) fn reload_link(
     listeners: &Listeners,
+    proxy: &MailProxy,
     link: &Arc<BackendLink>,
 ) -> Result<(), SetupError> {
-    let new = link.again()?;
+    let new = Arc::new(link.again()?);
     listeners.change(|services| {
         // A reload may have been faster.
         let is_known = Arc::ptr_eq(&services.link, link);
         if is_known {
-            services.link = Arc::new(new);
+            services.link = Arc::clone(&new);
         }
         is_known
     });
+    proxy.backend_kicks.replace_link(link, &new);
     tracing::info!("the CA certificates for backends were reloaded, with the pins");
     Ok(())
 }
@@ -94,7 +96,7 @@ impl Reloads {
         else {
             return;
         };
-        match reload_link(&self.listeners, &link) {
+        match reload_link(&self.listeners, &self.proxy, &link) {
             Ok(()) => {}
             Err(error) => {
                 tracing::error!("the CA certificates for backends were not reloaded: {error}");

@@ -1,8 +1,8 @@
 //! Backends on another machine need TLS, and a certificate that is trusted.
 
 use std::fs;
-use std::io::{Read, Write};
-use std::net::{IpAddr, SocketAddr};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::process::{Command, Stdio};
@@ -276,6 +276,7 @@ fn a_reinstalled_backend_returns_only_with_a_pin_and_one_with_its_key_at_once() 
             .filter(|line| line.contains("homing backend trust"));
         lines.any(|line| line.contains("10.77.0.3: down by health, and not trusted"))
     });
+    assert!(homing.log().contains("its key is not the pinned one"));
     assert!(!is_up(site, "10.77.0.3"));
     let trust = format!("backend trust --fingerprint {}", fingerprint(site, &pem));
     assert_ends(offline(site, &trust), 0, &["1 key pinned"]);
@@ -316,6 +317,49 @@ fn a_new_srv_target_joins_only_when_it_is_trusted() {
     let (status, said, _) = run(dns.resolving(trust.arg(homing.site.config())));
     assert_ends((status, said), 0, &["2 keys pinned"]);
     wait_until("the target", || is_up(&homing.site, "imap-2.dovecot.test"));
+}
+
+#[test]
+fn a_new_pin_applies_to_doveadm_without_a_reload() {
+    let network = Network::start(2);
+    let (tls, _) = self_signed();
+    let _imap = backend(&network, 1, Some(Arc::clone(&tls)));
+    let doveadm = network.on(1, || TcpListener::bind((address(1), 24245)).unwrap());
+    // It counts the handshakes after which a password has come.
+    let (sender, logins) = std::sync::mpsc::channel();
+    std::thread::spawn(move || {
+        for mut socket in doveadm.incoming().flatten() {
+            let _ = socket.write_all(b"VERSION\tdoveadm-client\t1\t2\n-\n");
+            let mut plain = BufReader::with_capacity(1, &socket)
+                .lines()
+                .map_while(Result::ok);
+            if plain.any(|line| line == "STARTTLS") {
+                let server = rustls::ServerConnection::new(Arc::clone(&tls)).unwrap();
+                let mut first = [0; 5];
+                if rustls::StreamOwned::new(server, socket)
+                    .read_exact(&mut first)
+                    .is_ok()
+                    && &first == b"PLAIN"
+                {
+                    let _ = sender.send(());
+                }
+            }
+        }
+    });
+    let site = site(&network, "10.77.0.2").set("doveadm_backend_port", "24245");
+    let password = site.path("doveadm-password");
+    fs::write(&password, "0123456789abcdef").unwrap();
+    let mut homing = site
+        .set("doveadm_backend_password_file", &format!("{password:?}"))
+        .start();
+    homing.wait_log("no password goes there");
+    assert!(logins.try_recv().is_err());
+    assert!(
+        offline(&homing.site, "backend trust --yes")
+            .1
+            .contains("1 key pinned")
+    );
+    logins.recv_timeout(SOON).expect("a login at doveadm");
 }
 
 #[test]

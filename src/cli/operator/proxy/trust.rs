@@ -21,7 +21,7 @@ pub(crate) fn remarks(settings: &Config, file: &Path) -> Vec<String> {
     // Other machines are not asked: this takes no time.
     let rows = admin.or_else(default).map(|path| ask(Place::Unix(path)));
     match rows {
-        Some(Ok(rows)) if !rows.is_empty() => of(&rows),
+        Some(Ok(rows)) if !rows.is_empty() => of(&rows, settings),
         _ => vec![
             "note: whether backends trust this proxy is unknown: check again while Homing runs with this file"
                 .to_owned(),
@@ -35,12 +35,16 @@ fn ask(place: Place) -> Result<Vec<TrustRow>, Failure> {
     client.rows::<TrustRow>(&Command::MailTrust)
 }
 
-fn of(rows: &[TrustRow]) -> Vec<String> {
+fn of(rows: &[TrustRow], settings: &Config) -> Vec<String> {
+    let others = match settings.director_servers.len() {
+        0 | 1 => "",
+        _ => ", and the other proxies",
+    };
     let distrust = rows.iter().filter(|row| row.trust == "no").map(|row| {
         let own = row.own.map_or_else(|| "this machine".to_owned(), ip_text);
         format!(
             "warning: backend {} does not trust this proxy: all clients share one address there. Add to its Dovecot: \
-             login_trusted_networks = {own}",
+             login_trusted_networks = {own}{others}. The last such line counts, as that of local.conf",
             row.backend
         )
     });

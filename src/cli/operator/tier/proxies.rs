@@ -200,7 +200,7 @@ fn place(certificate: &CertificateRow) -> String {
         place += &format!(" (intermediate {subject})");
     }
     if certificate.impact.as_deref() == Some("none") {
-        place += " (not verified)";
+        place += " (its expiry stops no login)";
     }
     place
 }

@@ -49,6 +49,15 @@ impl DoveadmAccess {
         })
     }
 
+    /// The same access by `new`. `None`: this one does not go by `old`.
+    pub(super) fn with_link(
+        &self,
+        old: &Arc<BackendLink>,
+        new: &Arc<BackendLink>,
+    ) -> Option<DoveadmAccess> {
+        DoveadmAccess::new(new, &self.passwords).filter(|_| Arc::ptr_eq(&self.link, old))
+    }
+
     /// Reads the doveadm settings for a proxy without mail listeners. A file that cannot be used is logged.
     pub(crate) fn read(config: &Config) -> Option<DoveadmAccess> {
         if !administers_backends(config) {

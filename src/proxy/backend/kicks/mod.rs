@@ -37,6 +37,7 @@ use homing_os::clock;
 use homing_os::mailbox::Mailbox;
 use homing_wire::identity::BackendId;
 
+use crate::backend::link::BackendLink;
 use crate::backend::probed::Probed;
 use crate::registry::{LiveSession, Registry};
 pub use access::{DoveadmAccess, DoveadmDial};
@@ -109,6 +110,14 @@ impl BackendKicks {
             requests.send(KickRequest::Departing(backend));
         }
         absent_at
+    }
+
+    /// Applies changed CAs or pins, unless a reload has replaced `old` meanwhile.
+    pub(crate) fn replace_link(&self, old: &Arc<BackendLink>, new: &Arc<BackendLink>) {
+        self.access.rcu(|access| {
+            let replaced = access.as_ref().and_then(|it| it.with_link(old, new));
+            replaced.map(Arc::new).or_else(|| access.clone())
+        });
     }
 
     /// Applies the settings of a start or a reload. Only control calls it, since it may start the thread.
