@@ -75,6 +75,9 @@ pub struct UserTag {
     /// An auth server checks the passwords. It may name the user's backend, and cannot be asked without a login.
     #[serde(default)]
     pub has_auth_server: bool,
+    /// The name has no domain, and is refused until the settings say what that means. Absent if not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_domain: bool,
     /// Since when the user is suspended; null: it is not.
     pub suspended_since: Option<u64>,
     /// The reason of the suspension, and who has given it.

@@ -46,6 +46,16 @@ impl Setup {
         };
         (mailbox, known)
     }
+
+    /// Whether a login would be refused for its lack of a domain. An auth service may add one.
+    fn lacks_domain(&self, found: &UserTag) -> bool {
+        let (user_table, tag) = (
+            &self.daemon.user_table,
+            found.tag.as_deref().unwrap_or_default(),
+        );
+        !(found.user.contains('@') || found.auth_may_override || found.has_auth_server)
+            && user_table.is_ambiguous_without_domain(tag.as_bytes(), &user_table.snapshot())
+    }
 }
 
 /// The name in a command whose meaning depends on the user's home.
@@ -116,7 +126,13 @@ impl AdminIo {
             return;
         };
         match waiting {
-            AwaitsTag::Request => self.respond(id, Response::Api(Ok(serde_json::json!(found)))),
+            AwaitsTag::Request => {
+                let found = UserTag {
+                    lacks_domain: self.setup.lacks_domain(found),
+                    ..found.clone()
+                };
+                self.respond(id, Response::Api(Ok(serde_json::json!(found))));
+            }
             AwaitsTag::Command(mut command, logged) => match self.apply_tag(&mut command, found) {
                 Some(response) => self.respond(id, response),
                 None => self.carry_out(id, command, &logged),

@@ -112,12 +112,18 @@ pub(super) async fn home<C: Conversation>(
     proxy: &mut C,
     user: &str,
 ) -> Result<Option<UserTag>, C::Fault> {
-    if !proxy.features()?.has_homes {
+    let features = proxy.features()?;
+    let (has_homes, may_lack_domain) = (
+        features.has_homes,
+        features.is_mail_only && !user.contains('@'),
+    );
+    if !has_homes && !may_lack_domain {
         return Ok(None);
     }
     let user = user.to_owned();
     let found = proxy.typed(FindTag { user }).await?;
-    found.map(Some).map_err(|error| proxy.unexpected(&error))
+    let found = found.map_err(|error| proxy.unexpected(&error))?;
+    Ok((has_homes || found.lacks_domain).then_some(found))
 }
 
 /// As [`places`], under one `tag`, or else under those where the user may live by its `home`.

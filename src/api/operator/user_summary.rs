@@ -114,6 +114,12 @@ fn state(user: &str, places: &[Why], report: &RingReport) -> String {
     if let Some(why) = home.and_then(|home| home.suspension.as_ref()) {
         return format!("{user} cannot log in: the user is suspended: {why}.");
     }
+    if home.is_some_and(|home| home.lacks_domain) {
+        return format!(
+            "{user} cannot log in: names without a domain are refused until the settings say what they mean. \
+             See docs/guides/user-names.md."
+        );
+    }
     if let Some(problem) = home
         .filter(|home| !home.auth_may_override)
         .and_then(|home| home.problem())

@@ -182,6 +182,10 @@ impl LocalProxy for SharedTable {
             || homes.disputes(question, places_users(&config), &snapshot)
     }
 
+    fn has_changed_mailbox(&self, question: &HomeQuestion) -> bool {
+        self.user_table.homes.has_changed_mailbox(question)
+    }
+
     fn take_login_news(&mut self) -> Vec<LoginNews> {
         self.mail.brute_force.news.take()
     }

@@ -63,9 +63,9 @@ findings! {
     auth_fails(): AuthFails, No,
         heading: "the auth service fails at {}",
         next: "homing user failures", see: "docs/guides/authentication.md";
-    /// Repair the map or its server. The command has the error.
+    /// Repair the map or its server, or give all proxies the same map and aliases. The command has the error.
     user_map_fails(): AuthFails, No,
-        heading: "user_map gives no homes at {}",
+        heading: "user_map or the aliases fail users at {}",
         next: "homing user failures", see: "docs/guides/local-disks.md";
     /// Enable a backend of the users' tag, or give it a weight.
     users_without_backend(): NoBackend, No,

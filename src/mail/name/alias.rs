@@ -416,7 +416,7 @@ mod tests {
             ("a b c\n", "line 1: expected an alias and one mailbox"),
             (
                 "@a b\n",
-                "line 1: expected two names, or two domains that both begin with @",
+                "line 1: expected two names, or two domains that both begin with @ or stand below a title with domain",
             ),
             (
                 "a b\nA b\na c\n",

@@ -22,7 +22,9 @@ pub(super) enum FaultKind {
     Name(Box<NameFault>),
     #[error("the titles say that the mailbox comes first: swap the columns")]
     Swapped,
-    #[error("expected two names, or two domains that both begin with @")]
+    #[error(
+        "expected two names, or two domains that both begin with @ or stand below a title with domain"
+    )]
     Mixed,
     #[error("this alias has led to another mailbox before")]
     Conflict,

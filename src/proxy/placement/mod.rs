@@ -28,7 +28,6 @@ use crate::registry::{LiveSession, MailboxId, Registry, SessionInfo, UserPlaces}
 use crate::thread_link::ThreadLink;
 use homing_core::failures::{Failure, Reason};
 use homing_core::kick_cause::{KickCause, KickedSession};
-use homing_core::pairs::PairRole;
 use homing_core::records::RecordKind;
 pub(crate) use homing_core::registry::PlaceCheck;
 use homing_core::registry::{Places, has_left};
@@ -119,18 +118,10 @@ impl Placement {
         MailboxId::new(mailbox, user, &self.snapshot.load().username_hash)
     }
 
-    /// Whether a name without a domain may be another spelling of a mailbox that has another backend of this tag.
+    /// As [`UserTable::is_ambiguous_without_domain`].
     pub fn is_ambiguous_without_domain(&mut self, tag: &[u8]) -> bool {
-        let snapshot = self.snapshot.load();
-        let config = self.user_table.config().load();
-        let tag = snapshot.tag(tag);
-        let backends = snapshot
-            .backends
-            .iter()
-            .flatten()
-            .map(|backend| backend.shown);
-        let mut of_tag = backends.filter(|it| Some(it.tag) == tag && PairRole::serves(it.role));
-        config.has_ambiguous_names(&snapshot.username_hash) && of_tag.nth(1).is_some()
+        self.user_table
+            .is_ambiguous_without_domain(tag, self.snapshot.load())
     }
 
     /// The user of a mailbox in a group of backends. `None`: no backend ever had this tag.

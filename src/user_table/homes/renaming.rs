@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 
 use super::{FormerNames, Homes, MapFailure, MapResult, UserMap, suspension};
 use crate::UserTable;
+use homing_core::pairs::PairRole;
 use homing_core::records::{Record, RecordKind};
 use homing_core::renamed::RenamedSummary;
 use homing_core::snapshot::Snapshot;
@@ -33,6 +34,21 @@ struct DisplacedSearch {
 }
 
 impl UserTable {
+    /// Whether a name without a domain may be another spelling of a mailbox that has another backend of this tag.
+    pub fn is_ambiguous_without_domain(&self, tag: &[u8], snapshot: &Snapshot) -> bool {
+        let tag = snapshot.tag(tag);
+        let backends = snapshot
+            .backends
+            .iter()
+            .flatten()
+            .map(|backend| backend.shown);
+        let mut of_tag = backends.filter(|it| Some(it.tag) == tag && PairRole::serves(it.role));
+        self.config()
+            .load()
+            .has_ambiguous_names(&snapshot.username_hash)
+            && of_tag.nth(1).is_some()
+    }
+
     /// Call it before any login goes by these rules. If they are new, the caller reads the name of every record,
     /// without holding up another thread.
     pub fn set_name_rules(&self, rules: &Rules, history: DomainHistory) {

@@ -431,8 +431,9 @@ impl HomeSearch {
         snapshot: &Snapshot,
         now: Mono,
     ) -> bool {
-        let is_in_doubt =
-            |asked: &AskedName| asked.is_respelled || !table.homes.has_common_aliases(snapshot);
+        let is_in_doubt = |asked: &AskedName| {
+            asked.is_respelled || !table.homes.is_agreed(&asked.name, &self.mailbox, snapshot)
+        };
         if self.name.as_ref().is_some_and(is_in_doubt) {
             return true;
         }

@@ -2,16 +2,20 @@
 //!
 //! That proxy may be serving alone at any moment. So what a reload replaces is kept until a round has reached it. Names
 //! for which a kept version gives another mailbox or home get no session meanwhile, and lose none.
+//!
+//! A larger ring keeps only the aliases on which it last agreed, by which a missing proxy goes until its lease expires.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::Mutex;
 
 use super::{Homes, UserMap};
+use homing_core::homes::AliasAgreement;
 use homing_core::snapshot::Snapshot;
 use homing_mail::name::Rules;
+use homing_wire::ring::HomeQuestion;
 
 /// Most versions that are kept. Each may hold a large map, and a cut is noticed after 10 s.
 const MAX_VERSIONS: usize = 4;
@@ -29,6 +33,8 @@ pub(super) struct Unconfirmed {
     /// The oldest first. They are replaced only under the lock of `standing`.
     versions: ArcSwap<Vec<Version>>,
     has_versions: AtomicBool,
+    /// The rules from before a change of the aliases, until all proxies have the new ones. Replaced under that lock too.
+    agreed: ArcSwapOption<Rules>,
     standing: Mutex<Standing>,
 }
 
@@ -57,7 +63,15 @@ impl Homes {
             unconfirmed.has_versions.store(true, Ordering::SeqCst);
         }
         standing.is_current_unseen = standing.is_half;
+        let before = self.former_names();
         let replaced = replace();
+        if before.rules().aliases.digest() != self.alias_digest()
+            && unconfirmed.agreed.load().is_none()
+        {
+            unconfirmed
+                .agreed
+                .store(Some(Arc::new(before.rules().clone())));
+        }
         self.generation.fetch_add(1, Ordering::SeqCst);
         drop(standing);
         self.wake_ring.get().inspect(|wake| wake());
@@ -76,6 +90,32 @@ impl Homes {
             unconfirmed.has_versions.store(false, Ordering::SeqCst);
             unconfirmed.versions.store(Arc::default());
         }
+        if self.has_common_aliases(snapshot) && unconfirmed.agreed.load().is_some() {
+            unconfirmed.agreed.store(None);
+        }
+    }
+
+    /// For the ring: whether a missing proxy may take the question's name for another mailbox.
+    pub fn has_changed_mailbox(&self, question: &HomeQuestion) -> bool {
+        let agreed = self.unconfirmed.agreed.load();
+        let both = agreed.as_ref().zip(question.name.as_ref());
+        both.is_some_and(|(rules, asked)| *rules.resolve(asked.name.clone()) != *question.mailbox)
+    }
+
+    /// Whether all proxies are known to take `name` for `mailbox`. A name that this proxy's own reload has left alone
+    /// need not wait for the next comparison: a proxy that has changed it asks itself.
+    pub(super) fn is_agreed(&self, name: &[u8], mailbox: &[u8], snapshot: &Snapshot) -> bool {
+        let is_unchanged = |rules: &Arc<Rules>| {
+            snapshot.homes.aliases == AliasAgreement::On(rules.aliases.digest())
+                && *rules.resolve(name.to_vec()) == *mailbox
+        };
+        self.has_common_aliases(snapshot)
+            || self
+                .unconfirmed
+                .agreed
+                .load()
+                .as_ref()
+                .is_some_and(is_unchanged)
     }
 
     /// Whether the other of two proxies has not been reached since the map or the rules for names have changed.

@@ -37,6 +37,11 @@ fn no_backend_gets_the_name_and_nobody_is_paged() {
     let (status, said) = order(&stage.homing.site, &["status", "--check"]);
     assert_eq!(status, 0, "{said}");
     assert!(is_served(&stage, "ann@example.org"));
+    let shown = ["ben", "ben@example.org"].map(|name| {
+        let (_, said) = order(&stage.homing.site, &["user", "show", name]);
+        said.contains("names without a domain are refused")
+    });
+    assert_eq!(shown, [true, false]);
 }
 
 #[test]

@@ -303,6 +303,29 @@ fn only_the_changed_names_fail_while_proxies_have_different_aliases() {
 }
 
 #[test]
+fn a_changed_name_waits_while_a_missing_proxy_may_serve_it() {
+    let tier = Tier::builder()
+        .imap_backends(8)
+        .proxies(3)
+        .set("lookup_timeout", "'3 s'")
+        .set_file("username_alias_file", "aliases", "keep kept\n")
+        .start();
+    let mut old = tier.log_in(2, "sales");
+    let _agreed = [0, 1].map(|proxy| tier.log_in(proxy, "keep"));
+    tier.proxies[2].signal(Signal::SIGSTOP);
+    for proxy in &tier.proxies[..2] {
+        fs::write(proxy.site.path("aliases"), "keep kept\nsales ann\n").unwrap();
+        proxy.reload();
+    }
+    wait_until("the name is served again", || {
+        tier.try_login(0, "sales").1.starts_with("a OK")
+    });
+
+    tier.proxies[2].signal(Signal::SIGCONT);
+    assert!(old.is_cut_off(), "its lease has lasted");
+}
+
+#[test]
 fn a_domain_without_its_sign_is_named_when_a_user_of_it_logs_in() {
     let mut tier = Tier::builder()
         .imap_backends(2)

@@ -88,6 +88,11 @@ pub trait LocalProxy: BackendConnections {
     /// Whether this proxy's map gives the user another home. If not, no login begins at another tag from now on.
     fn disputes_home(&mut self, question: &HomeQuestion) -> bool;
 
+    /// Whether the aliases on which the ring last agreed give the question's name another mailbox.
+    fn has_changed_mailbox(&self, _question: &HomeQuestion) -> bool {
+        false
+    }
+
     /// What the other proxies are to learn of wrong passwords.
     fn take_login_news(&mut self) -> Vec<LoginNews>;
 

@@ -34,16 +34,19 @@ pub(super) fn compare(local: &LocalHomes, round: &mut HomesRound, tier: &mut Tie
 
 /// Takes the result of a round without logins. `is_current`: nothing has cast doubt on it since it was sent.
 ///
-/// A round that has lost its comparison has passed a proxy of the last release, which cannot be asked for names.
+/// A round that has lost its comparison has passed a proxy of the last release, which cannot be asked for names. A
+/// missing proxy goes by its old aliases until its lease expires. A half has [its own rules](HomesState::has_partner).
 pub(super) fn conclude(
     local: &LocalHomes,
     round: &HomesRound,
     is_current: bool,
     tier: &mut TierState,
 ) {
+    let leases = tier.leases();
+    let has_met_all = leases.is_half() || leases.reaches_all_that_serve(tier.now().mono);
     if round.aliases.is_some_and(|asked| asked.differs) {
         show(AliasAgreement::Differ, tier);
-    } else if let Some(digest) = local.aliases.filter(|_| is_current) {
+    } else if let Some(digest) = local.aliases.filter(|_| is_current && has_met_all) {
         show(AliasAgreement::On(digest), tier);
     }
 }

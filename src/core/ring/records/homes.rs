@@ -331,7 +331,8 @@ impl HomeRounds {
         let is_kicking = ends && self.end_unseen_sessions(mailbox, tag, tier, table);
         // A proxy outside of the ring keeps its sessions until its lease has expired.
         let may_be_unreachable = !tier.leases().reaches_all_that_serve(tier.now().mono)
-            && is_at_another_tag(mailbox, tag, |_| true, tier, table);
+            && (table.proxy().has_changed_mailbox(question)
+                || is_at_another_tag(mailbox, tag, |_| true, tier, table));
         if is_busy || is_kicking {
             Objection::Busy
         } else if may_be_unreachable || tier.mesh.misses_right() || !tier.is_handshaked() {
