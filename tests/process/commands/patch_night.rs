@@ -58,7 +58,6 @@ fn run_loop(tier: &Tier, patience: &str, patch: impl Fn(usize)) -> (bool, Vec<us
     let script = block("docs/operate/maintenance.md", "bash", "for rack in")
         .replace("10.2.0.1-10.2.0.20 10.2.0.21-10.2.0.40", &racks.join(" "))
         .replace("20m", "1s")
-        .replace("sleep 60", "sleep 3")
         .replace("sleep 10", "sleep 0.5")
         .replace("timeout 10m", &format!("timeout {patience}"))
         .replace("patch-hosts $rack", "echo $rack >&3; read -r _");

@@ -227,7 +227,16 @@ fn a_rack_is_added_with_its_tag_but_without_a_backend_that_does_not_respond() {
     tier.expect(&["backend", "add", &rack, "--dry-run"], 0, &tier.backend(3));
     assert_eq!(column(&tier, "vhosts"), [100]);
 
-    tier.expect(&["backend", "add", &rack, "30"], 75, &tier.backend(3));
+    tier.expect(
+        &["backend", "add", &format!("{rack}-{rack}")],
+        64,
+        "one tag",
+    );
+    tier.expect(
+        &["backend", "add", &rack, "30"],
+        75,
+        "2 of 3 backends are added",
+    );
     assert_eq!(column(&tier, "vhosts"), [100, 30, 30]);
     let listed = tier.json(0, &["status"]);
     assert_eq!([1, 2].map(|number| &listed[number]["tag"]), ["gold"; 2]);
@@ -241,15 +250,13 @@ fn the_wait_for_a_rack_ends_only_when_its_own_checks_pass() {
         .start();
     let rack = range(&tier, 0, 1);
     let wait = |range, limit| ["backend", "health", range, "--wait", "--timeout", limit];
+    tier.expect(&wait(&rack, "60"), 0, &tier.backend(1));
     for closed in [1, 3] {
         tier.backends[closed].close_port();
     }
-    wait_until("a probe fails", || {
-        tier.answer(0, &["backend", "health", &rack])
-            .contains("refused")
-    });
-    let late = format!("backend {} has not passed", tier.backend(1));
-    tier.expect(&wait(&rack, "1"), 75, &late);
+    // Its last result is still a pass.
+    let closed = tier.backend(1);
+    tier.expect(&wait(&closed, "2"), 75, "has not passed check");
     tier.expect(
         &wait("192.0.2.1-192.0.2.9", "1"),
         68,

@@ -29,7 +29,12 @@ pub(crate) fn add(args: &AddArgs, probes: bool) -> Done {
         weight: args.weight,
         probes: probes && client.features()?.guards_backends,
     };
-    Changes::make(&mut client, &backends, change)?.print(&args.common)
+    let changes = Changes::make(&mut client, &backends, change)?;
+    if (1..backends.len()).contains(&changes.changed.len()) {
+        let (added, all) = (changes.changed.len(), backends.len());
+        eprintln!("homing: {added} of {all} backends are added");
+    }
+    changes.print(&args.common)
 }
 
 /// Moves the users of a backend, and removes it. Dovecot's director only forgets them.

@@ -11,9 +11,13 @@ use homing_wire::identity::BackendId;
 
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// Whether the check is up, and its last probe has passed too.
-fn passes(row: &HealthRow) -> bool {
-    row.state == "up" && row.error.is_none()
+/// Whether the check is up, and has passed a probe since the `first` list. Before that its backend may have rebooted.
+/// A row has no time of its last probe, but no two take the same microseconds for long.
+fn passes(row: &HealthRow, first: &[HealthRow]) -> bool {
+    let is_same = |old: &HealthRow| {
+        (old.backend, &old.check, old.took_us) == (row.backend, &row.check, row.took_us)
+    };
+    row.state == "up" && row.error.is_none() && !first.iter().any(is_same)
 }
 
 /// The checks of `backends`, and why the wait for them has failed, if it has.
@@ -23,6 +27,7 @@ pub(super) fn wait(
     limit: Duration,
 ) -> Result<(Vec<HealthRow>, Option<Failure>), Failure> {
     let deadline = clock::mono().after(clock::nanos(limit));
+    let first: Vec<HealthRow> = client.rows(&Command::HealthList)?;
     loop {
         let mut rows: Vec<HealthRow> = client.rows(&Command::HealthList)?;
         rows.retain(|row| backends.contains(&row.backend));
@@ -32,7 +37,7 @@ pub(super) fn wait(
         };
         let failure = if let Some(backend) = backends.iter().find(|id| !is_checked(id)) {
             format!("backend {backend} has no check to wait for: add a [[health_check]] table")
-        } else if let Some(row) = rows.iter().find(|row| !passes(row)) {
+        } else if let Some(row) = rows.iter().find(|row| !passes(row, &first)) {
             if clock::mono() < deadline {
                 sleep(PAUSE);
                 continue;
@@ -42,7 +47,9 @@ pub(super) fn wait(
                 row.backend,
                 row.check,
                 limit.as_secs(),
-                row.error.as_deref().unwrap_or("too few probes have passed")
+                row.error
+                    .as_deref()
+                    .unwrap_or("no new probe, or too few, have passed")
             )
         } else if rows.is_empty() {
             "there is no backend to wait for".to_owned()

@@ -163,6 +163,10 @@ impl AddArgs {
         match (self.host.split_once('@'), self.tag.as_deref()) {
             (None, tag) => Ok((&self.host, tag)),
             (Some((_, "")), _) => Err(Failure::usage(format!("{}: the tag is missing", self.host))),
+            (Some((_, tag)), _) if tag.contains('@') => Err(Failure::usage(format!(
+                "{}: give one tag, behind the whole range",
+                self.host
+            ))),
             (Some((_, tag)), Some(other)) if tag != other => Err(Failure::usage(format!(
                 "{} and --tag {other} name two tags: give one",
                 self.host
