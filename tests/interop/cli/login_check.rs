@@ -153,7 +153,7 @@ fn the_protections_are_listed_with_the_users_who_bypass_the_proxies() {
     };
     let _ben = log_in(tier.imap(0), "ben@example.org");
     let defaults = [
-        "no listed user bypasses",
+        "each listed user is at the backend",
         "leases: on",
         "dead host: off",
         "kicks: on",
@@ -191,6 +191,7 @@ fn the_protections_are_listed_with_the_users_who_bypass_the_proxies() {
         "dead host: broken",
         "storage check: broken",
         "TLS: off",
+        "bypass: 2 listed users",
         &bypassing[0],
         &bypassing[1],
     ];

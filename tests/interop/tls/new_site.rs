@@ -91,7 +91,7 @@ fn only_self_signed_keys_are_trusted_and_each_other_backend_is_named_with_its_re
 
     for (words, expected, text) in [
         ("other --backends 10.77.0.5", 75, "nothing is written"),
-        ("other --backends 10.77.0.5-10.77.0.2", 64, "--backends"),
+        ("other --backends 10.77.0.5-10.77.0.2", 64, "invalid range"),
         (
             "other --backends 10.77.0.2 --proxies 10.77.0.2",
             64,

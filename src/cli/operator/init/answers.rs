@@ -10,6 +10,7 @@ use crate::operator::connection::backends::range_of;
 use crate::operator::display::output::safe;
 use crate::operator::failure::Failure;
 
+const MAX_ATTEMPTS: usize = 5;
 const ASK_BACKENDS: &str = "Backends, as addresses or ranges such as 10.2.0.11-10.2.0.30";
 const ASK_PROXIES: &str = "Proxies, likewise. Three are best. Empty: only this machine";
 const ASK_MTAS: &str = "MTAs that deliver mail, likewise. Empty: none";
@@ -65,28 +66,21 @@ impl Answers {
     pub fn collect(args: &InitArgs) -> Result<Answers, Failure> {
         let has_terminal = io::stdin().is_terminal();
         let is_interview = args.backends.is_empty() && has_terminal;
-        let list = |given: &[String], question: Option<&str>| match question {
-            Some(question) if is_interview && given.is_empty() => ask(question),
-            _ => Ok(given.join(" ")),
-        };
-        let backends = Vec::from_iter(words(&list(&args.backends, Some(ASK_BACKENDS))?)).join(" ");
-        if backends.is_empty() {
-            return Err(Failure::usage(
-                "the backends are needed, as in --backends 10.2.0.11-10.2.0.30",
-            ));
-        }
-        let proxies = list(&args.proxies, args.folder.as_ref().map(|_| ASK_PROXIES))?;
-        let proxies = addresses("--proxies", &proxies)?;
-        if !proxies.is_sorted_by(|one, next| one.is_ipv4() == next.is_ipv4()) {
-            return Err(Failure::usage(
-                "--proxies: a ring has either IPv4 or IPv6 addresses",
-            ));
-        }
-        let mtas = addresses("--mta", &list(&args.mta, Some(ASK_MTAS))?)?;
+        let question = |given: &[String], text| (is_interview && given.is_empty()).then_some(text);
+        let backends = answer(
+            &args.backends,
+            question(&args.backends, ASK_BACKENDS),
+            backend_list,
+        )?;
+        let for_proxies = question(&args.proxies, ASK_PROXIES).filter(|_| args.folder.is_some());
+        let proxies = answer(&args.proxies, for_proxies, proxy_list)?;
+        let mtas = answer(&args.mta, question(&args.mta, ASK_MTAS), |list| {
+            addresses("--mta", list)
+        })?;
         let accounts = match &args.domain {
             Some(domain) => with_domain(domain)?,
             None if args.no_domain => Accounts::WithoutDomain,
-            None if has_terminal => accounts_of(&ask(ASK_DOMAIN)?)?,
+            None if has_terminal => answer(&[], Some(ASK_DOMAIN), accounts_of)?,
             None => Accounts::Unknown,
         };
         Ok(Answers {
@@ -96,6 +90,24 @@ impl Answers {
             accounts,
         })
     }
+}
+
+/// Reads what is `given`, or else the answer to the `question`, which is repeated after a mistake.
+fn answer<T>(
+    given: &[String],
+    question: Option<&str>,
+    read: impl Fn(&str) -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    let Some(question) = question else {
+        return read(&given.join(" "));
+    };
+    for _ in 1..MAX_ATTEMPTS {
+        match read(&ask(question)?) {
+            Err(mistake) => eprintln!("{mistake}"),
+            done => return done,
+        }
+    }
+    read(&ask(question)?)
 }
 
 fn ask(question: &str) -> Result<String, Failure> {
@@ -108,12 +120,36 @@ fn ask(question: &str) -> Result<String, Failure> {
     }
 }
 
+/// The value of the setting `backends`. Its host names are looked up later.
+fn backend_list(list: &str) -> Result<String, Failure> {
+    let words = Vec::from_iter(words(list));
+    for word in &words {
+        range_of(word.split_once('@').map_or(word, |(host, _)| host))?;
+    }
+    match words.is_empty() {
+        true => Err(Failure::usage(
+            "the backends are needed, as in --backends 10.2.0.11-10.2.0.30",
+        )),
+        false => Ok(words.join(" ")),
+    }
+}
+
+fn proxy_list(list: &str) -> Result<Vec<IpAddr>, Failure> {
+    let proxies = addresses("--proxies", list)?;
+    match proxies.is_sorted_by(|one, next| one.is_ipv4() == next.is_ipv4()) {
+        true => Ok(proxies),
+        false => Err(Failure::usage(
+            "--proxies: a ring has either IPv4 or IPv6 addresses",
+        )),
+    }
+}
+
 fn words(list: &str) -> impl Iterator<Item = &str> {
     let parts = list.split(|character: char| character == ',' || character.is_whitespace());
     parts.filter(|word| !word.is_empty())
 }
 
-/// Each address of a list once, in order. Names will not do, since Dovecot trusts addresses.
+/// The addresses of a list, in order. Names will not do, since Dovecot trusts addresses.
 pub(super) fn addresses(option: &str, list: &str) -> Result<Vec<IpAddr>, Failure> {
     let mut all = Vec::new();
     for word in words(list) {
@@ -127,8 +163,13 @@ pub(super) fn addresses(option: &str, list: &str) -> Result<Vec<IpAddr>, Failure
         all.extend(found);
     }
     all.sort_unstable();
-    all.dedup();
-    Ok(all)
+    match all.windows(2).find(|pair| pair[0] == pair[1]) {
+        Some(pair) => Err(Failure::usage(format!(
+            "{option}: {} is listed twice",
+            pair[0]
+        ))),
+        None => Ok(all),
+    }
 }
 
 pub(super) fn accounts_of(answer: &str) -> Result<Accounts, Failure> {
@@ -148,7 +189,7 @@ fn with_domain(domain: &str) -> Result<Accounts, Failure> {
         return Ok(Accounts::WithDomain(domain.to_lowercase()));
     }
     Err(Failure::usage(format!(
-        "'{}' is not a domain such as example.org. If the accounts have none, use --no-domain",
+        "'{}' is not a domain such as example.org. If the accounts have none, answer no or use --no-domain",
         safe(domain)
     )))
 }

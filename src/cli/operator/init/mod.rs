@@ -45,6 +45,12 @@ pub(crate) fn run(args: &InitArgs) -> Done {
     output::print(&instructions::text(&site, &layout))?;
 
     let mut outcome = Outcome::default();
+    if !found.obstacles.is_empty() {
+        let file = layout.config_file.display();
+        eprintln!(
+            "\nhoming: some backends would get no login. Correct them or {file} before you install:"
+        );
+    }
     for obstacle in &found.obstacles {
         outcome.report(&Failure::temporary(obstacle));
     }

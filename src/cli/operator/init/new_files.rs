@@ -47,7 +47,7 @@ pub(super) fn refuse_existing(layout: &Layout) -> Result<(), Failure> {
         Err(Failure::new(
             Code::Settings,
             format!(
-                "{} exists, and is not overwritten. Name a new folder, as in `homing config init site/`",
+                "{} exists, and is not overwritten. Move it away, or name a new folder",
                 path.display()
             ),
         ))

@@ -22,10 +22,15 @@ fn site(proxies: &str) -> Site {
 
 #[test]
 fn lists_take_ranges_commas_and_blanks_but_no_names() {
-    let listed = addresses("--proxies", "10.1.0.4, 10.1.0.2-10.1.0.4").unwrap();
+    let listed = addresses("--proxies", "10.1.0.4, 10.1.0.2-10.1.0.3").unwrap();
     assert_eq!(listed, addresses("", "10.1.0.2 10.1.0.3 10.1.0.4").unwrap());
     assert_eq!(listed.len(), 3);
-    for wrong in ["proxy1", "10.1.0.0/24", "10.1.0.4-10.1.0.2"] {
+    for wrong in [
+        "proxy1",
+        "10.1.0.0/24",
+        "10.1.0.4-10.1.0.2",
+        "10.1.0.3,10.1.0.3",
+    ] {
         assert!(addresses("--proxies", wrong).is_err(), "{wrong}");
     }
 }

@@ -5,7 +5,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use super::logins::Logins;
-use super::protections::Protection;
+use super::protections::{ByDoveadm, Protection};
 use super::verdict::Verdict;
 use crate::operator::display::output::{self, safe};
 use crate::operator::failure::Failure;
@@ -20,16 +20,20 @@ const MAX_NAMES: usize = 10;
 
 /// Prints a line for each port that fails, and one for all others. Nothing if no port is configured. With `who` it also
 /// names the users who bypass the proxies.
-pub(super) fn test(logins: &mut Logins<'_>, who: bool) -> Result<Protection, Failure> {
+pub(super) fn test(logins: &mut Logins<'_>, who: bool) -> Result<ByDoveadm, Failure> {
+    let broken = |why: String| ByDoveadm {
+        kicks: Protection::Broken(why),
+        bypass: None,
+    };
     if !logins.admin.features()?.guards_backends {
         let why = "the running proxy is too old to try them: run `homing upgrade`";
-        return Ok(Protection::Broken(why.to_owned()));
+        return Ok(broken(why.to_owned()));
     }
     let ports = match logins.admin.call(ProbeDoveadm { who })? {
         Ok(ports) => ports.items,
         Err(error) => {
             logins.report(Verdict::Unknown, &format!("doveadm: {error}"))?;
-            return Ok(Protection::Broken(error.to_string()));
+            return Ok(broken(error.to_string()));
         }
     };
     let (passed, failed): (Vec<_>, Vec<_>) = ports.into_iter().partition(|it| it.error.is_none());
@@ -42,25 +46,30 @@ pub(super) fn test(logins: &mut Logins<'_>, who: bool) -> Result<Protection, Fai
         logins.report(Verdict::Failed, &text)?;
     }
     let backends = counted(passed.len(), "backend");
+    let mut bypass = None;
     if !passed.is_empty() {
         let text = format!("doveadm: the proxy logs in at {backends}");
         logins.report(Verdict::Passed, &text)?;
         if who {
-            name_bypassing_users(logins, &passed)?;
+            bypass = name_bypassing_users(logins, &passed)?;
         }
     }
-    Ok(match (passed.len(), failed.len()) {
+    let kicks = match (passed.len(), failed.len()) {
         (0, 0) => Protection::Off(
             "without doveadm_backend_port moves may wait for 31 minutes, and users who bypass the proxies are not seen"
                 .to_owned(),
         ),
         (_, 0) => Protection::On(format!("doveadm lists the users at {backends}")),
         (_, count) => Protection::Broken(format!("doveadm fails at {}", counted(count, "backend"))),
-    })
+    };
+    Ok(ByDoveadm { kicks, bypass })
 }
 
-/// `first`: the ports that have listed their users.
-fn name_bypassing_users(logins: &mut Logins<'_>, first: &[ProbedPort]) -> Result<(), Failure> {
+/// `first`: the ports that have listed their users. Returns a summary if anybody is named.
+fn name_bypassing_users(
+    logins: &mut Logins<'_>,
+    first: &[ProbedPort],
+) -> Result<Option<String>, Failure> {
     let names = |ports: &[ProbedPort]| {
         let users = ports.iter().flat_map(|port| {
             (port.unassigned_users.iter()).map(|user| (port.address, user.clone()))
@@ -81,11 +90,16 @@ fn name_bypassing_users(logins: &mut Logins<'_>, first: &[ProbedPort]) -> Result
         lasting.retain(|user| again.contains(user) || !listed.contains(&user.0));
     }
     if lasting.is_empty() {
-        return logins.report(
-            Verdict::Passed,
-            "doveadm: no listed user bypasses the proxies",
-        );
+        let text = "doveadm: each listed user is at the backend that the proxies have chosen";
+        return logins.report(Verdict::Passed, text).map(|()| None);
     }
+    let summary = format!(
+        "{} not at the backend that the proxies have chosen: see above",
+        match lasting.len() {
+            1 => "1 listed user is".to_owned(),
+            count => format!("{count} listed users are"),
+        }
+    );
     for users in Vec::from_iter(lasting).chunk_by(|one, next| one.0 == next.0) {
         let mut shown = Vec::from_iter(users.iter().take(MAX_NAMES).map(|(_, user)| safe(user)));
         shown.extend((users.len() > MAX_NAMES).then(|| "and more".to_owned()));
@@ -96,5 +110,5 @@ fn name_bypassing_users(logins: &mut Logins<'_>, first: &[ProbedPort]) -> Result
             shown.join(", ")
         ))?;
     }
-    Ok(())
+    Ok(Some(summary))
 }

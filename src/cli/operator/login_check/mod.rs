@@ -114,10 +114,10 @@ pub(super) fn run(args: &LoginArgs, settings: &Config, file: &Path) -> Done {
     } else {
         output::print("note: no wrong password is tried, since the right one has not worked\n")?;
     }
-    let kicks = doveadm::test(&mut logins, args.all_backends)?;
+    let by_doveadm = doveadm::test(&mut logins, args.all_backends)?;
     warn_of_later_trouble(&mut logins, settings, file)?;
     if args.all_backends {
-        protections::list(&mut logins, settings, kicks)?;
+        protections::list(&mut logins, settings, by_doveadm)?;
     }
     conclude(&logins)
 }

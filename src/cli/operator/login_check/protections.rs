@@ -13,8 +13,8 @@ use homing_api::verdict::Finding;
 use homing_settings::Config;
 use homing_wire::admin::{Command, HealthRow};
 
-const UNSEEN: &str = "mmap_disable and mail_fsync at the backends, their mount options and firewalls, and programs \
-    that open mailboxes there, such as dovecot-lda or cron jobs. See docs/guides/nfs.md";
+const UNSEEN: &str = "mmap_disable and mail_fsync at the backends, their mount options and firewalls, direct clients \
+    at their users' own backends, and programs that open mailboxes there, such as dovecot-lda or cron jobs. See docs/guides/nfs.md";
 
 /// The codes of the findings that break each protection.
 const OF_LEASES: &[&str] = &[
@@ -32,6 +32,7 @@ const OF_FAILOVER: &[&str] = &[
     "no_quorum",
     "too_few_votes",
 ];
+const OF_KICKS: &[&str] = &["doveadm_fails"];
 const OF_TLS: &[&str] = &["backend_tls", "proxy_backend_tls"];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,6 +53,13 @@ impl fmt::Display for Protection {
     }
 }
 
+/// What the test of the doveadm ports has found.
+pub(super) struct ByDoveadm {
+    pub kicks: Protection,
+    /// Who bypasses the proxies. `None`: nobody was seen to.
+    pub bypass: Option<String>,
+}
+
 /// What the proxies say of themselves.
 #[derive(Default)]
 struct Facts {
@@ -60,11 +68,11 @@ struct Facts {
     checks: Vec<HealthRow>,
 }
 
-/// Prints the list. It fails no check. `kicks`: what the test of the doveadm ports has found.
+/// Prints the list. It fails no check.
 pub(super) fn list(
     logins: &mut Logins<'_>,
     settings: &Config,
-    kicks: Protection,
+    doveadm: ByDoveadm,
 ) -> Result<(), Failure> {
     let admin = &mut logins.admin;
     let in_force = call(admin, ListTierSettings { local: false })?;
@@ -82,12 +90,14 @@ pub(super) fn list(
         [
             ("leases", facts.leases()),
             ("failover of a dead host", facts.failover()),
-            ("kicks", kicks),
+            // Another proxy may fail where this one has passed.
+            ("kicks", facts.broken_by(OF_KICKS).unwrap_or(doveadm.kicks)),
             ("storage check", facts.storage_check(&storage_checks)),
             ("TLS", facts.tls()),
         ]
         .map(|(name, protection)| (name, protection.to_string())),
     );
+    lines.extend(doveadm.bypass.map(|users| ("bypass", users)));
     let silent = in_force.unanswered.iter();
     lines.extend(silent.map(|it| ("not seen", format!("the settings of proxy {}", it.proxy))));
     lines.push(("not seen", UNSEEN.to_owned()));
@@ -203,7 +213,15 @@ impl Facts {
 #[test]
 fn the_findings_that_break_a_protection_exist() {
     let reference = include_str!("../../../../docs/reference/findings.md");
-    for code in [OF_LEASES, OF_FAILOVER, OF_TLS, &["program_unusable"]].concat() {
+    for code in [
+        OF_LEASES,
+        OF_FAILOVER,
+        OF_KICKS,
+        OF_TLS,
+        &["program_unusable"],
+    ]
+    .concat()
+    {
         assert!(reference.contains(&format!("| `{code}` |")), "{code}");
     }
 }
