@@ -80,7 +80,7 @@ fn a_backend_that_does_not_trust_the_proxy_is_named_with_the_line_to_add() {
     };
     assert!(distrust.starts_with(&format!("warning: {line}")), "{said}");
     assert!(
-        distrust.ends_with(": login_trusted_networks = 127.0.0.9"),
+        distrust.contains(": login_trusted_networks = 127.0.0.9. "),
         "{said}"
     );
     assert!(

@@ -10,6 +10,8 @@ use homing_wire::admin::{Command, HealthRow};
 use homing_wire::identity::BackendId;
 
 const PAUSE: Duration = Duration::from_millis(250);
+/// The checks of a backend are listed this long after its addition or the proxy's start, at the latest.
+const LISTED_WITHIN: Duration = Duration::from_secs(2);
 
 /// Whether the check is up, and has passed a probe since the `first` list. Before that its backend may have rebooted.
 /// A row has no time of its last probe, but no two take the same microseconds for long.
@@ -27,6 +29,7 @@ pub(super) fn wait(
     limit: Duration,
 ) -> Result<(Vec<HealthRow>, Option<Failure>), Failure> {
     let deadline = clock::mono().after(clock::nanos(limit));
+    let listed_by = clock::mono().after(clock::nanos(limit.min(LISTED_WITHIN)));
     let first: Vec<HealthRow> = client.rows(&Command::HealthList)?;
     loop {
         let mut rows: Vec<HealthRow> = client.rows(&Command::HealthList)?;
@@ -36,6 +39,10 @@ pub(super) fn wait(
             own.any(|row| !row.check.is_empty())
         };
         let failure = if let Some(backend) = backends.iter().find(|id| !is_checked(id)) {
+            if clock::mono() < listed_by {
+                sleep(PAUSE);
+                continue;
+            }
             format!("backend {backend} has no check to wait for: add a [[health_check]] table")
         } else if let Some(row) = rows.iter().find(|row| !passes(row, &first)) {
             if clock::mono() < deadline {
