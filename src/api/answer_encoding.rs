@@ -1,4 +1,4 @@
-//! Compression of the answers to a query (docs/protocol/ring.md, queries).
+//! Compression of the answers to a query (docs/protocol/ring-extensions.md, queries).
 //!
 //! Each scraped proxy asks all others for the verdict, and an answer crosses a quarter of the ring on average. Its JSON
 //! repeats the same names and values for every backend.

@@ -1,4 +1,4 @@
-//! What all proxies of the ring say to one question (docs/protocol/ring.md, queries).
+//! What all proxies of the ring say to one question (docs/protocol/ring-extensions.md, queries).
 //!
 //! Each proxy makes a report of its own, as JSON. The proxy that asks joins them.
 

@@ -1,4 +1,4 @@
-//! The rule for a time in the future (docs/protocol/ring.md, times in the future).
+//! The rule for a time in the future (docs/protocol/ring-extensions.md, times in the future).
 //!
 //! Such a time comes from a clock that was ahead, so its event has happened at an unknown moment before now. It counts
 //! as now, so that it outlives nothing. If clocks that count as equal cannot explain it, it is also no evidence against

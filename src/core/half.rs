@@ -1,4 +1,4 @@
-//! Whom one of exactly two proxies serves while it does not hear the other (docs/protocol/ring.md, halves).
+//! Whom one of exactly two proxies serves while it does not hear the other (docs/protocol/ring-extensions.md, halves).
 //!
 //! The other proxy may be serving too. Both have the table and the hash ring of their last contact, and neither moves or
 //! expires a user. So they agree, except on what was changing at that moment. Those users wait.

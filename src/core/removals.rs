@@ -1,5 +1,5 @@
 //! Proxies whose removal is a record, and so outranks the settings and the lines of other proxies
-//! (docs/protocol/ring.md, saved removals).
+//! (docs/protocol/ring-extensions.md, saved removals).
 //!
 //! The key of a record is the removed proxy, and its text the proxy that took the command, both in their wire forms.
 

@@ -1,4 +1,5 @@
-//! Backends with many users go down, and those who come back are moved first (docs/protocol/ring.md, evacuations).
+//! Backends with many users go down, and those who come back are moved first
+//! (docs/protocol/ring-extensions.md, evacuations).
 
 use homing_core::ring::{Request, Ticket, TierCommand};
 use homing_wire::identity::BackendId;

@@ -1,4 +1,4 @@
-//! One proxy says far more than it could have to say. docs/protocol/ring.md, floods.
+//! One proxy says far more than it could have to say. docs/protocol/ring-extensions.md, floods.
 
 use crate::node::backend_ip;
 use crate::options::{MS, SECOND};

@@ -1,5 +1,5 @@
-//! A rack is drained and refilled in the time that its operator has given (docs/protocol/ring.md, the pace of planned
-//! moves).
+//! A rack is drained and refilled in the time that its operator has given
+//! (docs/protocol/ring-extensions.md, the pace of planned moves).
 
 use std::num::NonZeroU32;
 

@@ -1,5 +1,5 @@
 //! All proxies were off, one of them for longer, and start together from what each has on its disk: the
-//! later command counts (docs/protocol/ring.md, between Homing proxies).
+//! later command counts (docs/protocol/ring-extensions.md, stamps).
 
 use homing_core::Wall;
 use homing_core::ring::TierCommand;

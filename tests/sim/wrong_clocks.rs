@@ -1,5 +1,5 @@
 //! Proxies return with wrong clocks, from a reboot or from a pause of their virtual machine. A running ring keeps its
-//! last commands (docs/protocol/ring.md, a return with a wrong clock).
+//! last commands (docs/protocol/ring-extensions.md, a return with a wrong clock).
 
 use homing_core::ring::TierCommand;
 use homing_wire::identity::BackendId;

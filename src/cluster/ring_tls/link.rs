@@ -1,4 +1,4 @@
-//! From the first line of a connection to TLS (docs/protocol/ring.md, between Homing proxies).
+//! From the first line of a connection to TLS (docs/protocol/ring-extensions.md, TLS).
 //!
 //! A dialler that has read an offer of TLS says STARTTLS in place of its VERSION; the acceptor
 //! answers with the same line, and both begin TLS right behind it.

@@ -1,4 +1,4 @@
-//! Which of two states of a backend is the later one (docs/protocol/ring.md, between Homing proxies).
+//! Which of two states of a backend is the later one (docs/protocol/ring-extensions.md, stamps).
 //!
 //! Every backend knows when it was last ordered to be as it is, and every removed one is remembered for a
 //! while. So proxies that all start from files agree on the last command, no matter who has the older file.

@@ -1,4 +1,4 @@
-//! The DNS names of a ring whose proxies are known by name (docs/protocol/ring.md, named proxies).
+//! The DNS names of a ring whose proxies are known by name (docs/protocol/ring-extensions.md, named proxies).
 
 use super::{MAX_MEMBERS, Members};
 use homing_wire::dns_name::DnsName;

@@ -1,6 +1,6 @@
 //! Decisions that every proxy keeps until they are lifted, also on disk: suspended users, tags that have failed over,
 //! bans, the addresses of named backends, removed proxies, connections that were given up, and whether backends check
-//! passwords (docs/protocol/ring.md, records).
+//! passwords (docs/protocol/ring-extensions.md, records).
 //!
 //! Each key has one state, and the later stamp wins. So proxies agree in whatever order the changes arrive.
 //!

@@ -1,4 +1,4 @@
-//! The machine of the proxy ring (docs/protocol/ring.md).
+//! The machine of the proxy ring (docs/protocol/ring.md and docs/protocol/ring-extensions.md).
 //!
 //! It belongs to one thread. [`Ring::handle`] takes one [`Input`] and changes everything that follows from it. Afterwards
 //! the driver takes the [`Output`]s, and writes the bytes that wait in [`Ring::unwritten`]. Users are in a [`Table`] that

@@ -1,4 +1,4 @@
-//! Questions of an operator to all proxies (docs/protocol/ring.md, queries).
+//! Questions of an operator to all proxies (docs/protocol/ring-extensions.md, queries).
 //!
 //! A query spreads in both directions, so one proxy that is stopped or cannot read it hides no other. Each answer
 //! goes back the way that its query came. Answers have a queue of their own, and yield to all other lines.

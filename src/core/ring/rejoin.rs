@@ -1,4 +1,4 @@
-//! A proxy that the others may have given up joins the ring again (docs/protocol/ring.md, a proxy that stood
+//! A proxy that the others may have given up joins the ring again (docs/protocol/ring-extensions.md, a proxy that stood
 //! still).
 //!
 //! It has stood still, its lease has expired, or its handshake has stalled. The others may have moved users without it.

@@ -1,5 +1,5 @@
 //! What the last flush of a backend means for users that a proxy has kept because it missed that flush
-//! (docs/protocol/ring.md, stamps).
+//! (docs/protocol/ring-extensions.md, stamps).
 //!
 //! The time of a flush and that of a user come from different clocks, which may have been set since. So a comparison of
 //! the two only decides between two places of a user. To drop a user who may have sessions it takes a closed backend,

@@ -1,4 +1,5 @@
-//! The maps and the rules for names by which the other of two proxies may still go (docs/protocol/ring.md, homes).
+//! The maps and the rules for names by which the other of two proxies may still go
+//! (docs/protocol/ring-extensions.md, homes).
 //!
 //! That proxy may be serving alone at any moment. So what a reload replaces is kept until a round has reached it. Names
 //! for which a kept version gives another mailbox or home get no session meanwhile, and lose none.

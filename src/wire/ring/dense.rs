@@ -1,5 +1,5 @@
 //! Many users of one backend in one line: seven bytes a user where a `U` line takes some 35
-//! or a USER line 37 (docs/protocol/ring.md, between Homing proxies).
+//! or a USER line 37 (docs/protocol/ring-extensions.md, many users in a line).
 
 use std::borrow::Cow;
 

@@ -1,4 +1,4 @@
-//! `EVACUATE` and `MOVE-FIRST` (docs/protocol/ring.md, evacuations).
+//! `EVACUATE` and `MOVE-FIRST` (docs/protocol/ring-extensions.md, evacuations).
 
 use super::fields::Fields;
 use super::query::{push_proxy, push_text};

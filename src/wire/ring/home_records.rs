@@ -1,4 +1,4 @@
-//! `HOME` and `HOME-SUMS` (docs/protocol/ring.md, home records).
+//! `HOME` and `HOME-SUMS` (docs/protocol/ring-extensions.md, home records).
 
 use super::fields::Fields;
 use super::query::push_text;

@@ -1,4 +1,4 @@
-//! `RECORD` and `HOMES` (docs/protocol/ring.md, records).
+//! `RECORD` and `HOMES` (docs/protocol/ring-extensions.md, records).
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! The levels of Homing's extensions (docs/protocol/ring.md, between Homing proxies).
+//! The levels of Homing's extensions (docs/protocol/ring-extensions.md, levels).
 
 /// The extensions that a peer understands.
 ///

@@ -1,4 +1,4 @@
-//! `LOCATE` (docs/protocol/ring.md, locators).
+//! `LOCATE` (docs/protocol/ring-extensions.md, locators).
 
 use std::net::IpAddr;
 

@@ -1,4 +1,4 @@
-//! `LOGIN`: what proxies tell each other against brute force (docs/protocol/ring.md, brute force).
+//! `LOGIN`: what proxies tell each other against brute force (docs/protocol/ring-extensions.md, brute force).
 
 use std::net::IpAddr;
 

@@ -1,4 +1,4 @@
-//! `MAY-LEAVE`: has a backend closed all connections of these users? (docs/protocol/ring.md, evidence)
+//! `MAY-LEAVE`: has a backend closed all connections of these users? (docs/protocol/ring-extensions.md, evidence)
 
 use super::fields::Fields;
 use super::query::{push_proxy, push_text};

@@ -1,4 +1,5 @@
-//! `MAY-MOVE`: is a delivery or command under way for these users? (docs/protocol/ring.md, deliveries and commands)
+//! `MAY-MOVE`: is a delivery or command under way for these users?
+//! (docs/protocol/ring-extensions.md, deliveries and commands)
 
 use super::fields::Fields;
 use super::query::{push_proxy, push_text};

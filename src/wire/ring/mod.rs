@@ -1,4 +1,4 @@
-//! The proxy ring's wire format, protocol 1.9 (docs/protocol/ring.md).
+//! The proxy ring's wire format, protocol 1.9 (docs/protocol/ring.md and docs/protocol/ring-extensions.md).
 //!
 //! A line is read in two steps where it carries an origin: [`parse`] gives the [`Origin`] first, and
 //! [`Received::broadcast`] reads the rest, because a duplicate is dropped before its fields are looked

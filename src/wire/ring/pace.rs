@@ -1,4 +1,4 @@
-//! `PACE` (docs/protocol/ring.md, the pace of planned moves).
+//! `PACE` (docs/protocol/ring-extensions.md, the pace of planned moves).
 
 use super::fields::Fields;
 use super::query::push_proxy;

@@ -1,5 +1,5 @@
 //! `QUERY` and `ANSWER`: an operator's question to all proxies, and the parts of their answers
-//! (docs/protocol/ring.md, queries). The ring does not look into either.
+//! (docs/protocol/ring-extensions.md, queries). The ring does not look into either.
 
 use super::fields::Fields;
 use super::{MemberId, RingError, Segment};

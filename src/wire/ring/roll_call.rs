@@ -1,4 +1,4 @@
-//! `ROLL`: a line that goes round the ring and collects who is in it (docs/protocol/ring.md, roll calls).
+//! `ROLL`: a line that goes round the ring and collects who is in it (docs/protocol/ring-extensions.md, roll calls).
 
 use std::net::IpAddr;
 use std::num::NonZeroU32;

@@ -1,4 +1,5 @@
-//! `RULES`: by which rules a proxy places users, and whether it serves (docs/protocol/ring.md, placement rules).
+//! `RULES`: by which rules a proxy places users, and whether it serves
+//! (docs/protocol/ring-extensions.md, placement rules).
 
 use serde::{Deserialize, Serialize, Serializer};
 

@@ -1,5 +1,5 @@
 //! `VIA`: a segment of a connection that other proxies forward, because its two ends cannot reach each other
-//! (docs/protocol/ring.md, tunnels).
+//! (docs/protocol/ring-extensions.md, tunnels).
 
 use std::borrow::Cow;
 

@@ -1,5 +1,5 @@
 //! `PROCESS`, `VOTERS` and `BALLOT`: which process votes under which name, and how that changes
-//! (docs/protocol/ring.md, voters). Only rings of names have these lines.
+//! (docs/protocol/ring-extensions.md, voters). Only rings of names have these lines.
 
 use std::net::IpAddr;
 use std::num::NonZeroU32;

@@ -32,7 +32,7 @@ fn displaced(members: &'static str) {
     ring.resume(1);
     if members == "HHD" {
         // On a busy machine the pause is a stall, and the second joins again. A Dovecot that joins at the same time gets
-        // no users from it (docs/protocol/ring.md, joining).
+        // no users from it (docs/protocol/ring-extensions.md, joining).
         ring.stop(2);
         ring.agree();
         ring.start_member(2);

@@ -1,5 +1,5 @@
-//! A proxy that returns with a wrong clock undoes no command of a running ring (docs/protocol/ring.md, a return with a
-//! wrong clock).
+//! A proxy that returns with a wrong clock undoes no command of a running ring
+//! (docs/protocol/ring-extensions.md, a return with a wrong clock).
 //!
 //! Peers correct a stamp by the difference that the clocks have now. That is wrong for a stamp from before a reboot or
 //! a pause, when the difference was another one: a late clock would make an old command the last one, and

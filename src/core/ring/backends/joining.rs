@@ -1,4 +1,5 @@
-//! A proxy that joins a ring undoes none of its commands (docs/protocol/ring.md, commands while a proxy joins).
+//! A proxy that joins a ring undoes none of its commands
+//! (docs/protocol/ring-extensions.md, commands while a proxy joins).
 //!
 //! The ring stays closed past a proxy until its handshakes are over, and acknowledges commands without it. So no SYNC
 //! orders these commands against what that proxy reads and writes meanwhile.

@@ -1,4 +1,4 @@
-//! The backends in a handshake (docs/protocol/ring.md, between Homing proxies).
+//! The backends in a handshake (docs/protocol/ring-extensions.md, stamps).
 //!
 //! A proxy of a complete ring knows better than one that joins. Where neither does, as after a power cut, each brings
 //! what it remembers, and the later command counts.

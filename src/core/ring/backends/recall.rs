@@ -1,5 +1,5 @@
 //! Backends and users of before a restart. What a complete ring says counts more than they do, and the settings count
-//! less (docs/protocol/ring.md, a start with saved backends).
+//! less (docs/protocol/ring-extensions.md, a start with saved backends).
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Who has commanded what, for the logs of all proxies (docs/protocol/ring.md, between Homing proxies).
+//! Who has commanded what, for the logs of all proxies (docs/protocol/ring-extensions.md, drains and commands).
 
 use crate::ring::driver::{ConnId, Event};
 use crate::ring::mesh::Mesh;

@@ -1,4 +1,5 @@
-//! Evacuations: flushes of backends that are down, as all proxies know them (docs/protocol/ring.md, evacuations).
+//! Evacuations: flushes of backends that are down, as all proxies know them
+//! (docs/protocol/ring-extensions.md, evacuations).
 //!
 //! The proxy of such a flush repeats EVACUATE. Logins of the backend's users then wait everywhere, and their proxies
 //! send MOVE-FIRST. Only the flush begins a move. So its limit holds for the whole tier, no two moves of a user cross,

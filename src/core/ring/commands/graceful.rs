@@ -1,5 +1,5 @@
-//! Graceful commands (docs/protocol/ring.md, between Homing proxies). A user's sessions end together when all of them
-//! are silent, or when the command's time is nearly over. Until then the user stays, and new logins go there too.
+//! Graceful commands (docs/protocol/ring-extensions.md, graceful commands). A user's sessions end together when all of
+//! them are silent, or when the command's time is nearly over. Until then the user stays, and new logins go there too.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! PACE: how fast drains and rebalances may move users (docs/protocol/ring.md, the pace of planned moves).
+//! PACE: how fast drains and rebalances may move users (docs/protocol/ring-extensions.md, the pace of planned moves).
 //!
 //! `director_max_parallel_moves` lets the whole tier move 50 users a second. A *paced* command is one whose operator has
 //! given a time or a rate. Its moves are exempt from that limit, and begin in [`Waves`]. A proxy that moves users asks

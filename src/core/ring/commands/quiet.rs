@@ -1,4 +1,4 @@
-//! QUIET: which users are quiet at all proxies (docs/protocol/ring.md, between Homing proxies).
+//! QUIET: which users are quiet at all proxies (docs/protocol/ring-extensions.md, graceful commands).
 //!
 //! A question goes round the ring: which of these users pass a [`QuietTest`]? Each proxy leaves out those who fail it
 //! there. The command goes on for those whom the question still names when it is home.

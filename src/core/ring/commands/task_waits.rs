@@ -1,5 +1,5 @@
-//! MAY-MOVE: planned moves wait for tasks, which are deliveries and commands (docs/protocol/ring.md, deliveries and
-//! commands).
+//! MAY-MOVE: planned moves wait for tasks, which are deliveries and commands
+//! (docs/protocol/ring-extensions.md, deliveries and commands).
 //!
 //! A question goes round the ring before such a move. Each proxy leaves out the users who have a task there, and holds up
 //! new tasks of all. Those who are left move at once. The others are asked for again, until their time is over.

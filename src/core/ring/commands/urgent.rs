@@ -1,4 +1,4 @@
-//! Urgent moves: those of users whose logins wait in an evacuation (docs/protocol/ring.md, evacuations).
+//! Urgent moves: those of users whose logins wait in an evacuation (docs/protocol/ring-extensions.md, evacuations).
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! When the moves may begin that `director_max_parallel_moves` does not limit (docs/protocol/ring.md, evacuations).
+//! When the moves may begin that `director_max_parallel_moves` does not limit
+//! (docs/protocol/ring-extensions.md, evacuations).
 //!
 //! With fencing they begin in waves. A roll call lists at most [`homing_wire::ring::MAX_ROLL_USERS`] users whose
 //! sessions are ending, and with more it releases no move and no new user. A steady stream of moves would make every

@@ -1,4 +1,5 @@
-//! Proxies that are added, removed or stopped, and what follows for the lease (docs/protocol/ring.md, saved removals).
+//! Proxies that are added, removed or stopped, and what follows for the lease
+//! (docs/protocol/ring-extensions.md, saved removals).
 
 use std::net::IpAddr;
 

@@ -1,4 +1,4 @@
-//! What follows for all parts when the voters of a ring of names change (docs/protocol/ring.md, voters).
+//! What follows for all parts when the voters of a ring of names change (docs/protocol/ring-extensions.md, voters).
 
 use crate::ring::Ring;
 use crate::ring::driver::{ConnId, Table, TierCommand};

@@ -1,4 +1,4 @@
-//! DRAIN: what Homing proxies tell each other of drains (docs/protocol/ring.md, between Homing proxies).
+//! DRAIN: what Homing proxies tell each other of drains (docs/protocol/ring-extensions.md, drains and commands).
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Keeps the records of given-up connections, and lifts them on evidence (docs/protocol/ring.md, evidence).
+//! Keeps the records of given-up connections, and lifts them on evidence (docs/protocol/ring-extensions.md, evidence).
 //!
 //! | module | what it is about |
 //! |---|---|

@@ -1,5 +1,5 @@
-//! The lease of a proxy that may serve without others: the only one of its list, or one of two (docs/protocol/ring.md,
-//! halves).
+//! The lease of a proxy that may serve without others: the only one of its list, or one of two
+//! (docs/protocol/ring-extensions.md, halves).
 
 use super::lease::{Lease, Leases};
 use super::partner::{Partner, Partnership, other_of_two};

@@ -1,4 +1,4 @@
-//! Roll calls in a ring with Dovecot's director (docs/protocol/ring.md, fencing beside Dovecot).
+//! Roll calls in a ring with Dovecot's director (docs/protocol/ring-extensions.md, fencing beside Dovecot).
 //!
 //! Dovecot cannot pass a roll call on. Its left sends the line back along the ring to its right, where it goes on as
 //! usual. All listed proxies then count as present, since nothing shows who is behind Dovecot. It serves unfenced itself.

@@ -1,4 +1,4 @@
-//! The leases that this proxy has granted to others (docs/protocol/ring.md, fencing).
+//! The leases that this proxy has granted to others (docs/protocol/ring-extensions.md, fencing).
 //!
 //! Any two majorities share a proxy. So the proxies of one majority together know of every lease, unless one of
 //! them has restarted.

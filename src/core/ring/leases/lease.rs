@@ -1,5 +1,5 @@
 //! `director_fencing`: a proxy serves only under a lease from a majority (docs/guides/fencing.md;
-//! docs/protocol/ring.md, fencing).
+//! docs/protocol/ring-extensions.md, fencing).
 //!
 //! A roll call that has passed a majority is a lease. Any two majorities share a proxy, and that one lists every
 //! proxy whose roll call it has passed lately. So a majority knows who else may still serve, and waits for them.

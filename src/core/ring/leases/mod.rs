@@ -1,4 +1,4 @@
-//! Roll calls, and the leases that rest on them (docs/protocol/ring.md, roll calls).
+//! Roll calls, and the leases that rest on them (docs/protocol/ring-extensions.md, roll calls).
 //!
 //! | module | what it is about |
 //! |---|---|

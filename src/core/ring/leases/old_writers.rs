@@ -1,5 +1,5 @@
-//! When the sessions from before a change are over, although a proxy keeps restarting (docs/protocol/ring.md,
-//! proxies that keep restarting).
+//! When the sessions from before a change are over, although a proxy keeps restarting
+//! (docs/protocol/ring-extensions.md, proxies that keep restarting).
 //!
 //! A move, a change of backends and a tag's switch wait for a roll call in which no proxy is absent or new. A
 //! proxy in a crash loop is always one of the two. But once a majority knows the change, every later lease goes to a

@@ -1,4 +1,4 @@
-//! The other proxy of exactly two (docs/protocol/ring.md, halves).
+//! The other proxy of exactly two (docs/protocol/ring-extensions.md, halves).
 //!
 //! Two proxies have no majority without each other. So after a joint lease each may go on alone, as a *half* that changes
 //! nobody's place. In return each counts the other as leased for ever: until that one says GOODBYE, confirms a longer

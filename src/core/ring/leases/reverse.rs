@@ -1,4 +1,5 @@
-//! Reverse roll calls extend leases while the ring waits for a user table (docs/protocol/ring.md, reverse roll calls).
+//! Reverse roll calls extend leases while the ring waits for a user table
+//! (docs/protocol/ring-extensions.md, reverse roll calls).
 //!
 //! A roll call must come behind the table, which may take longer than a lease lasts. Tables go to the right. So a
 //! reverse roll call goes to the left, also over connections whose handshake is not complete.

@@ -1,4 +1,4 @@
-//! Roll calls (docs/protocol/ring.md, roll calls).
+//! Roll calls (docs/protocol/ring-extensions.md, roll calls).
 //!
 //! A roll call goes from right to right, behind every line that was sent before it. When it is home, each proxy that it
 //! lists has followed all that the caller knew, and the caller all that those knew. Leases, held moves and receipts rest

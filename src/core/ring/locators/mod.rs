@@ -1,4 +1,4 @@
-//! The addresses of named backends (docs/protocol/ring.md, locators).
+//! The addresses of named backends (docs/protocol/ring-extensions.md, locators).
 //!
 //! DNS may say something else at each proxy. So an answer is only a vote, and proxies dial what a record says.
 //!

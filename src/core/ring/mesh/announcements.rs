@@ -1,5 +1,5 @@
 //! Users that wait to be announced to the other proxies. Those of one input go out together, which between Homing
-//! proxies is one line for many (docs/protocol/ring.md, between Homing proxies).
+//! proxies is one line for many (docs/protocol/ring-extensions.md, many users in a line).
 
 use std::net::IpAddr;
 

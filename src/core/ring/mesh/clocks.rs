@@ -1,5 +1,5 @@
 //! Proxies whose clocks differ: what one says of times is understood by its own clock
-//! (docs/protocol/ring.md, between Homing proxies).
+//! (docs/protocol/ring-extensions.md, clocks).
 //!
 //! Nobody's clock is changed. Each proxy keeps its own time, and translates what it reads.
 

@@ -1,4 +1,4 @@
-//! A peer that says far more than a proxy can have to say is cut off (docs/protocol/ring.md, floods).
+//! A peer that says far more than a proxy can have to say is cut off (docs/protocol/ring-extensions.md, floods).
 //!
 //! Each line costs its sender points: most if all proxies must be told, least if they know it already. Points come
 //! back with time.

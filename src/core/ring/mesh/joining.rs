@@ -1,5 +1,5 @@
-//! A ring that works without a proxy keeps its links until that proxy has the user table (docs/protocol/ring.md, the
-//! ring stays closed).
+//! A ring that works without a proxy keeps its links until that proxy has the user table
+//! (docs/protocol/ring-extensions.md, the ring stays closed).
 //!
 //! Each neighbour gives its old link up at the joining proxy's DONE. So that proxy holds its DONE for one side back
 //! until the handshake at the other side is complete. A slow or broken link then delays only the proxy that has it.

@@ -1,4 +1,5 @@
-//! Proxies that are known by name: where they are, and who is admitted (docs/protocol/ring.md, named proxies).
+//! Proxies that are known by name: where they are, and who is admitted
+//! (docs/protocol/ring-extensions.md, named proxies).
 //!
 //! An address proves nothing here, and may lead to anybody. So a dialler says nothing until the other side has named
 //! itself, and an acceptor says nothing but its greeting until TLS has proved a listed name.

@@ -1,4 +1,5 @@
-//! Proxies whose removal is a record: they are kept out of the list, and are told (docs/protocol/ring.md, saved removals).
+//! Proxies whose removal is a record: they are kept out of the list, and are told
+//! (docs/protocol/ring-extensions.md, saved removals).
 //!
 //! A removed proxy may go on as a half until it learns of its removal. A *notice* is a connection that only tells it. It
 //! is no candidate for a neighbour, gets no broadcasts, and of what it says only records of removals count.

@@ -1,4 +1,4 @@
-//! Silent connections: is the proxy gone, or only the connection? (docs/protocol/ring.md, redial and probe)
+//! Silent connections: is the proxy gone, or only the connection? (docs/protocol/ring-extensions.md, redial and probe)
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Two processes of one name (docs/protocol/ring.md, voters).
+//! Two processes of one name (docs/protocol/ring-extensions.md, voters).
 //!
 //! Each would replace the other's connection, and the ring would never close. So the one that is in the ring stays. That
 //! is the one that its left has dialled: DNS decides. Votes do not depend on any of this.

@@ -1,4 +1,4 @@
-//! Proxies of a release that cannot be in this ring (docs/protocol/ring.md, releases that are too old).
+//! Proxies of a release that cannot be in this ring (docs/protocol/ring-extensions.md, releases that are too old).
 //!
 //! Such a proxy may be serving users, in a ring of its own. A running proxy passes it over. A starting one stays out of
 //! every ring until it has gone: it would otherwise form a second ring, or break the link that the others have to it.

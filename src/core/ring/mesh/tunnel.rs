@@ -1,4 +1,4 @@
-//! Connections through other proxies (docs/protocol/ring.md, tunnels).
+//! Connections through other proxies (docs/protocol/ring-extensions.md, tunnels).
 //!
 //! When the link between two neighbours is cut, the rest of the ring is still a chain from one to the other. The dialler
 //! sends the bytes of its connection leftwards along that chain. To all other modules a tunnel is an ordinary connection.

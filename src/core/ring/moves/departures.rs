@@ -1,5 +1,5 @@
-//! Close first, and move afterwards: the moves of this proxy that are not announced yet (docs/protocol/ring.md,
-//! evidence).
+//! Close first, and move afterwards: the moves of this proxy that are not announced yet
+//! (docs/protocol/ring-extensions.md, evidence).
 //!
 //! | stage | MAY-LEAVE | ends when |
 //! |---|---|---|

@@ -1,4 +1,4 @@
-//! Moves that end only after a roll call (docs/protocol/ring.md, fencing).
+//! Moves that end only after a roll call (docs/protocol/ring-extensions.md, fencing).
 //!
 //! USER-KILLED passes only the proxies that are in the ring, and `move_timeout` ends a move whatever is missing. With
 //! fencing that is not enough, so every move is held. Without it, only moves that a gap in the ring would cut short are,

@@ -1,4 +1,5 @@
-//! MOVED: moves that a proxy has missed, and lines that contradict a move (docs/protocol/ring.md, missed moves).
+//! MOVED: moves that a proxy has missed, and lines that contradict a move
+//! (docs/protocol/ring-extensions.md, missed moves).
 
 use std::cmp::Ordering;
 

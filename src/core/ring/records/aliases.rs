@@ -1,4 +1,4 @@
-//! The comparison of aliases in HOMES lines (docs/protocol/ring.md, homes).
+//! The comparison of aliases in HOMES lines (docs/protocol/ring-extensions.md, homes).
 //!
 //! A name whose alias differs between two proxies would be on two backends. As with user maps no proxy knows the other
 //! file, so while the digests differ each login asks all proxies for its name.

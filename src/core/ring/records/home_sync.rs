@@ -1,4 +1,4 @@
-//! HOME: all proxies keep the same home records (docs/protocol/ring.md, home records).
+//! HOME: all proxies keep the same home records (docs/protocol/ring-extensions.md, home records).
 //!
 //! A change is flooded. All else is repaired by comparison, since a handshake cannot carry millions of records: each
 //! round of HOMES compares the digests, and a proxy that sees a difference asks its neighbours for the groups that

@@ -1,5 +1,5 @@
 //! HOMES: proxies compare their user maps, and clear the way for a user whose home has changed
-//! (docs/protocol/ring.md, homes).
+//! (docs/protocol/ring-extensions.md, homes).
 //!
 //! No proxy knows the map of another one, and none keeps its own old map. So while digests differ, each login asks
 //! all proxies for its user. That is exact whichever map is the newer one, and also after a restart.

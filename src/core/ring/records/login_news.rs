@@ -1,4 +1,4 @@
-//! LOGIN: news of wrong passwords spreads to all proxies (docs/protocol/ring.md, brute force).
+//! LOGIN: news of wrong passwords spreads to all proxies (docs/protocol/ring-extensions.md, brute force).
 //!
 //! The news goes in both directions, and the ring keeps none of it. It may be lost: each proxy then counts less.
 

@@ -1,4 +1,4 @@
-//! What is left of a dispute about user maps when the other proxy has gone (docs/protocol/ring.md, homes).
+//! What is left of a dispute about user maps when the other proxy has gone (docs/protocol/ring-extensions.md, homes).
 //!
 //! While it is there, each login asks it. So that its stop settles nothing, neighbours whose maps differ tell each other
 //! a checksum for each group of names. The users of the groups that differ are refused until it is back.

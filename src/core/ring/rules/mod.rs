@@ -1,4 +1,5 @@
-//! RULES: the proxies tell each other by which rules they place users (docs/protocol/ring.md, placement rules).
+//! RULES: the proxies tell each other by which rules they place users
+//! (docs/protocol/ring-extensions.md, placement rules).
 //!
 //! [`crate::placement_rules`] decides what follows from that.
 //!

@@ -1,4 +1,4 @@
-//! Tags that have a standby (docs/protocol/ring.md, standbys).
+//! Tags that have a standby (docs/protocol/ring-extensions.md, standbys).
 //!
 //! | module | what it is about |
 //! |---|---|

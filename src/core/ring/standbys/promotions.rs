@@ -1,5 +1,5 @@
-//! One proxy at a time runs a tag's `promote_command`, when all old sessions have ended (docs/protocol/ring.md,
-//! standbys).
+//! One proxy at a time runs a tag's `promote_command`, when all old sessions have ended
+//! (docs/protocol/ring-extensions.md, standbys).
 //!
 //! It writes its name into the tag's record, and sends a SYNC behind that. When the SYNC is home, the claim of any rival
 //! has arrived, and the later claim has won everywhere.

@@ -1,4 +1,4 @@
-//! A whole tag changes sides between its primaries and its standby (docs/protocol/ring.md, standbys).
+//! A whole tag changes sides between its primaries and its standby (docs/protocol/ring-extensions.md, standbys).
 //!
 //! Moves go user by user, so both copies of the mail would be written for minutes. Here each proxy instead closes the
 //! tag, forgets the users of the backends that no longer serve, and ends their sessions. It opens the tag when a roll

@@ -1,4 +1,4 @@
-//! What a peer may say at most, and how slowly (docs/protocol/ring.md, floods).
+//! What a peer may say at most, and how slowly (docs/protocol/ring-extensions.md, floods).
 
 use super::scripted::*;
 use super::*;

@@ -1,4 +1,4 @@
-//! Commands that wait for quiet sessions (docs/protocol/ring.md, between Homing proxies).
+//! Commands that wait for quiet sessions (docs/protocol/ring-extensions.md, graceful commands).
 
 use std::num::NonZeroU32;
 

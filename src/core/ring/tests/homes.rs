@@ -1,4 +1,4 @@
-//! Proxies compare their user maps, and clear the way for a user (docs/protocol/ring.md, homes).
+//! Proxies compare their user maps, and clear the way for a user (docs/protocol/ring-extensions.md, homes).
 
 use super::*;
 use crate::homes::{MapAgreement, Unsupported};

@@ -1,4 +1,4 @@
-//! Planned moves wait for deliveries and commands (docs/protocol/ring.md, deliveries and commands).
+//! Planned moves wait for deliveries and commands (docs/protocol/ring-extensions.md, deliveries and commands).
 
 use std::num::NonZeroU32;
 

@@ -1,5 +1,5 @@
 //! What the other proxy of two means for the snapshot: how far users expire, and whom a half serves
-//! (docs/protocol/ring.md, halves).
+//! (docs/protocol/ring-extensions.md, halves).
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
 //! Settings that must be the same at all proxies: the SETTINGS line, and what the placement rules need of the tier
-//! (docs/protocol/ring.md, settings).
+//! (docs/protocol/ring-extensions.md, settings).
 
 use super::TierState;
 use crate::expiry::Expiry;

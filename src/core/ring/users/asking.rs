@@ -1,7 +1,7 @@
 //! What the serving cores have noted about users, and ASK.
 //!
 //! A proxy that is still being sent all users serves already. It asks for those that it does not know
-//! (docs/protocol/ring.md, between Homing proxies).
+//! (docs/protocol/ring-extensions.md, joining).
 
 use super::{AHEAD, UserLines, peeks};
 use crate::ring::driver::{Output, Table};

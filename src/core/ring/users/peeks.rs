@@ -1,4 +1,5 @@
-//! PEEK and UNPLACED: a joining proxy asks which backend should check a password (docs/protocol/ring.md, joining).
+//! PEEK and UNPLACED: a joining proxy asks which backend should check a password
+//! (docs/protocol/ring-extensions.md, joining).
 //!
 //! ASK cannot serve for that. It enters the user in the table, and anybody can make up a name.
 

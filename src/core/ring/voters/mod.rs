@@ -1,4 +1,4 @@
-//! The voters of a ring of names (docs/protocol/ring.md, voters).
+//! The voters of a ring of names (docs/protocol/ring-extensions.md, voters).
 //!
 //! An address can be at one machine only, but two processes may have one name. So each name has a seat, and only the
 //! process that holds the seat votes and gets a lease. The list of seats changes by a ballot among its present holders.

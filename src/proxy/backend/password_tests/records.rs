@@ -1,4 +1,4 @@
-//! The records by which all proxies know of the tests (docs/protocol/ring.md, tests with a wrong password).
+//! The records by which all proxies know of the tests (docs/protocol/ring-extensions.md, tests with a wrong password).
 
 use std::collections::BTreeMap;
 use std::fmt;

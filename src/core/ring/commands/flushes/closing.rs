@@ -1,5 +1,5 @@
-//! With fencing: how a flush closes a backend that is down, if no other one can take its users (docs/protocol/ring.md,
-//! moves).
+//! With fencing: how a flush closes a backend that is down, if no other one can take its users
+//! (docs/protocol/ring-extensions.md, closing the last backend).
 //!
 //! Users who stay in the table log in there again. Forgotten ones are placed without a wait for their sessions.
 //! So the flush kicks them, and forgets them only when each proxy has confirmed that or has lost its lease. A user may

@@ -1,4 +1,5 @@
-//! When a joining proxy says DONE (docs/protocol/ring.md, the ring stays closed). The tested proxy is .32 of three.
+//! When a joining proxy says DONE (docs/protocol/ring-extensions.md, the ring stays closed). The tested proxy is .32 of
+//! three.
 
 use super::*;
 use crate::ring::driver::Notice;

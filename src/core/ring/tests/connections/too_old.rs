@@ -1,4 +1,5 @@
-//! Proxies of a release that is refused (docs/protocol/ring.md, releases that are too old). The tested one is .32.
+//! Proxies of a release that is refused (docs/protocol/ring-extensions.md, releases that are too old). The tested one
+//! is .32.
 
 use super::*;
 use crate::members::Rejection;
