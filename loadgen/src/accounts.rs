@@ -6,11 +6,12 @@ use std::sync::Arc;
 use serde::{Serialize, Serializer, ser::SerializeStruct};
 
 use crate::error::Error;
+use crate::share::Share;
 use crate::text_file;
 
 /// A file of accounts larger than this is the wrong file: some ten million users.
 const FILE_MAX: u64 = 1 << 30;
-const RIGHT: &str = "lines of NAME:PASSWORD or NAME, a tab, PASSWORD; printable ASCII";
+const RIGHT: &str = "lines of NAME:PASSWORD or NAME, a tab, PASSWORD, without control characters";
 
 /// Names and passwords of real users. Passwords are never written anywhere but to the target.
 #[derive(Clone)]
@@ -40,12 +41,11 @@ impl Accounts {
                 continue;
             }
             let pair = line.split_once('\t').or_else(|| line.split_once(':'));
-            let printable = |byte: u8| byte.is_ascii_graphic() || byte == b' ';
             match pair {
                 Some((name, password))
                     if !name.is_empty()
-                        && name.bytes().all(|byte| byte.is_ascii_graphic())
-                        && password.bytes().all(printable) =>
+                        && !name.contains(|it: char| it.is_control() || it.is_whitespace())
+                        && !password.contains(char::is_control) =>
                 {
                     list.push((name.into(), password.into()));
                 }
@@ -56,6 +56,19 @@ impl Accounts {
             return Err("no account in it".to_owned());
         }
         let list = Arc::new(list);
+        Ok(Self { list })
+    }
+
+    /// The accounts of one of several generators.
+    pub fn share(&self, share: Share) -> Result<Self, Error> {
+        let list = Arc::new(Vec::from_iter(share.of(self.list.iter()).cloned()));
+        if list.is_empty() {
+            return Err(Error::Plan {
+                setting: "--share",
+                problem: "no account is left for this generator".to_owned(),
+                right: "at least one account for each",
+            });
+        }
         Ok(Self { list })
     }
 
@@ -122,10 +135,14 @@ mod tests {
             json.contains("\"users\":2") && !json.contains("b:c"),
             "{json}"
         );
-        for wrong in ["", "a", ":b", "a b:c", "ok:x\nsecret\u{e9}:y"] {
+        for wrong in ["", "a", ":b", "a b:c", "ok:x\nsecret\u{1}:y"] {
             let error = Accounts::parse(wrong).unwrap_err();
             assert!(!error.contains("secret"), "{error}");
         }
+        assert_eq!(
+            Accounts::parse("jürgen:grün").unwrap().password(0),
+            "grün".as_bytes()
+        );
         let directory = tempfile::tempdir().unwrap();
         let saved = directory.path().join("accounts.txt");
         let text = "\u{feff}a:b c \t\r\n \r\nd:e";

@@ -175,7 +175,7 @@ impl Checker {
 
     fn placed(&mut self, user: u32, host: &[u8], lookups: u64) {
         let Some(backend) = self.number_of(host, lookups) else {
-            self.errors.malformed += 1; // 32,766 backends: these are not addresses
+            self.errors.malformed += 1; // 16,382 backends: these are not addresses
             return;
         };
         match self.team.placements.record(user, backend) {
@@ -213,6 +213,11 @@ impl Checker {
     /// Users that were answered with a backend, and those among them that had more than one.
     pub(crate) fn users(&self) -> (u64, u64) {
         (self.users_seen, self.users_moved)
+    }
+
+    /// Users whose backend could be compared with an earlier one.
+    pub(crate) fn users_seen_twice(&self) -> u64 {
+        self.team.placements.users_seen_twice()
     }
 
     /// Users and lookups by backend, in the order of their addresses.
@@ -270,7 +275,7 @@ mod tests {
         };
         assert_eq!(checker.errors, errors);
         assert_eq!(errors.total(), 7);
-        assert_eq!(checker.users(), (2, 1));
+        assert_eq!((checker.users(), checker.users_seen_twice()), ((2, 1), 1));
         let hosts: Vec<_> = checker.backends();
         let hosts: Vec<_> = hosts
             .iter()

@@ -2,6 +2,7 @@
 //! and processes.
 
 use std::io;
+use std::time::Duration;
 
 /// A CPU clock of one process, all its threads together, in nanoseconds.
 #[derive(Clone, Copy, Debug)]
@@ -53,6 +54,11 @@ pub(crate) fn now() -> u64 {
 pub(crate) fn wall_time_of(moment: u64) -> f64 {
     let wall = read(libc::CLOCK_REALTIME).unwrap_or(0); // cannot fail either
     wall.saturating_sub(now().saturating_sub(moment)) as f64 / 1e9
+}
+
+/// The time left until a moment of the wall clock. `None`: it has passed.
+pub fn time_until(since_1970: Duration) -> Option<Duration> {
+    Duration::try_from_secs_f64(since_1970.as_secs_f64() - wall_time_of(now())).ok()
 }
 
 fn read(clock: libc::clockid_t) -> io::Result<u64> {

@@ -2,6 +2,7 @@
 
 use crate::accounts::Accounts;
 use crate::plan::Plan;
+use crate::share::Share;
 
 /// Writes names and passwords: from a pattern, or from a list.
 pub(crate) struct Names {
@@ -11,6 +12,7 @@ pub(crate) struct Names {
     /// The password before and after the user's number; `None` after: no number in it.
     password: (Box<[u8]>, Option<Box<[u8]>>),
     accounts: Option<Accounts>,
+    share: Option<Share>,
 }
 
 impl Names {
@@ -25,7 +27,13 @@ impl Names {
             suffix: plan.suffix.as_bytes().into(),
             password,
             accounts: plan.accounts.clone(),
+            share: plan.share,
         }
+    }
+
+    /// The number in a user's name and password.
+    fn number(&self, user: u32) -> u64 {
+        self.share.map_or(user.into(), |share| share.user(user))
     }
 
     /// The name of one user.
@@ -33,9 +41,10 @@ impl Names {
         if let Some(accounts) = &self.accounts {
             return accounts.name(user);
         }
+        let number = self.number(user);
         self.buffer.truncate(self.prefix);
         self.buffer
-            .extend_from_slice(itoa::Buffer::new().format(user).as_bytes());
+            .extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
         self.buffer.extend_from_slice(&self.suffix);
         &self.buffer
     }
@@ -47,7 +56,7 @@ impl Names {
             (None, (before, after)) => {
                 out.extend_from_slice(before);
                 if let Some(after) = after {
-                    out.extend_from_slice(itoa::Buffer::new().format(user).as_bytes());
+                    out.extend_from_slice(itoa::Buffer::new().format(self.number(user)).as_bytes());
                     out.extend_from_slice(after);
                 }
             }
@@ -77,6 +86,8 @@ mod tests {
         password.clear();
         Names::new(&plan).password(7, false, &mut password);
         assert_eq!(password, b"a7b");
+        plan.share = "2/3".parse().ok();
+        assert_eq!(Names::new(&plan).of(1), b"user4@b.c");
         plan.accounts = Some(Accounts::parse("x:1\ny:2").unwrap());
         let mut names = Names::new(&plan);
         assert_eq!(names.of(1), b"y");

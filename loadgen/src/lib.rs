@@ -22,13 +22,14 @@
 //!
 //! | module | what it is |
 //! |---|---|
-//! | `plan`, `accounts` | what to do to whom |
+//! | `plan`, `accounts`, `share` | what to do to whom |
 //! | `workload`, `zipf`, `credentials` | who logs in next, and when |
 //! | `engine`, `fleet` | the event loop; what it wants of connections |
 //! | `team`, `placements` | what the threads of a run share |
 //! | `lookups`, `client`, `lines`, `reply` | connections to a director's sockets |
 //! | `mail` | mail sessions |
-//! | `tally`, `check`, `ending`, `record`, `latency`, `process`, `machine`, `outages`, `outcome` | what is noted |
+//! | `tally`, `check`, `ending`, `refusals`, `record`, `latency`, `outages`, `outcome` | what is noted |
+//! | `process`, `process_tree`, `machine` | what the target and the generator's machine use |
 //! | `report`, `ended`, `saved`, `picture`, `bar` | what is told |
 //! | `error` | what can stop a run |
 //! | `compare`, `merge`, `search`, `objective` | what several runs tell, and what they must hold |
@@ -66,7 +67,9 @@ mod pin;
 mod placements;
 mod plan;
 mod process;
+mod process_tree;
 mod record;
+mod refusals;
 mod reply;
 mod report;
 mod rng;
@@ -76,6 +79,7 @@ mod rng;
 )]
 mod saved;
 mod search;
+mod share;
 pub mod stub_auth;
 mod tally;
 mod team;
@@ -86,6 +90,7 @@ mod zipf;
 pub use accounts::Accounts;
 pub use bar::Bar;
 pub use check::{Backend, Errors};
+pub use clock::time_until;
 pub use compare::{Comparison, Ratio, compare};
 pub use ended::Ended;
 pub use ending::Group;
@@ -111,6 +116,7 @@ pub use report::{
 };
 pub use saved::Saved;
 pub use search::{Step, search};
+pub use share::Share;
 pub use stub_auth::{StubAuth, StubConfig};
 pub use tally::Retries;
 pub use workload::Phase;

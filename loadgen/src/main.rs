@@ -33,7 +33,7 @@ const UNUSABLE: u8 = 2;
 #[derive(Parser)]
 #[command(
     version,
-    about = "Drives mail directors and mail proxies with logins, checks every reply, measures"
+    about = "Drives mail proxies and directors with logins, checks every reply, measures"
 )]
 struct Arguments {
     #[command(subcommand)]
@@ -42,7 +42,7 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Drive a director or a mail proxy.
+    /// Drive a mail proxy or a director.
     Run(Box<Run>),
     /// Look for the highest rate at which no --fail-if holds and no check fails. The first run has --rate, or 1,000
     /// logins a second, and each lasts --seconds. Files get the run with that rate.
@@ -208,6 +208,7 @@ impl Files {
 fn drive(arguments: &Run) -> Result<u8, Error> {
     let plan = arguments.plan()?;
     let files = Files::open(arguments)?;
+    arguments.wait_for_start()?;
     let stop = stop_by_signal()?;
     let bar = Bar::with_lines();
     let mut watch = plan.session.watch;
@@ -236,6 +237,7 @@ fn drive(arguments: &Run) -> Result<u8, Error> {
 fn search(arguments: &Run) -> Result<u8, Error> {
     let plan = arguments.plan_of_search()?;
     let files = Files::open(arguments)?;
+    arguments.wait_for_start()?;
     let stop = stop_by_signal()?;
     let bar = Bar::new();
     let show = |progress: &_| bar.show(progress);

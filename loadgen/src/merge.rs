@@ -1,5 +1,6 @@
 //! Results of several generators that drove one service at the same time, as one result.
 
+use std::collections::BTreeSet;
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::fmt;
 use std::time::Duration;
@@ -12,16 +13,17 @@ use crate::error::Error;
 use crate::latency::{Percentiles, add, decoded, encoded, histogram};
 use crate::record::Interval;
 use crate::report::export::{interval_log, points};
-use crate::report::table::{PERCENTILES, grouped, micros, write_percentiles};
+use crate::report::table::{PERCENTILES, grouped, micros, write_percentiles, write_same_backend};
 use crate::report::{InService, Pauses, Recovery};
 use crate::saved::Saved;
 
 /// What is counted, and adds up.
-const COUNTS: [&str; 15] = [
+const COUNTS: [&str; 16] = [
     "/begun",
     "/lookups",
     "/per_second",
     "/users",
+    "/users_seen_twice",
     "/users_moved",
     "/refused_as_planned",
     "/generator/held_back",
@@ -101,6 +103,13 @@ impl fmt::Display for Merged<'_> {
         if let Ok(recovery) = Recovery::deserialize(&self.0["recovery"]) {
             write!(f, "{recovery}")?;
         }
+        match self.0["users_seen_twice"].as_u64() {
+            _ if self.0["recovery"].is_object() => {}
+            Some(seen_twice) if number("/users") > 0.0 => {
+                write_same_backend(f, seen_twice, number("/users_moved") as u64)?;
+            }
+            _ => writeln!(f, "whether each user has one backend is NOT CHECKED")?,
+        }
         for (kind, found) in self.0["errors"].as_object().into_iter().flatten() {
             if found.as_u64() > Some(0) {
                 writeln!(f, "ERROR {}: {found}", kind.replace('_', " "))?;
@@ -120,6 +129,7 @@ pub fn merge(runs: &[Saved]) -> Result<(Value, Histogram<u64>), Error> {
     let [first, .., last] = runs else {
         return Err(wrong(format!("{} result", runs.len()), "two or more"));
     };
+    refuse_copies(runs)?;
     let mut merged = first.json.clone();
     let (mut all, mut groups) = (histogram()?, Vec::new());
     for run in runs {
@@ -184,8 +194,27 @@ pub fn merge(runs: &[Saved]) -> Result<(Value, Histogram<u64>), Error> {
                 .to_owned(),
         );
     }
+    let shares = BTreeSet::from_iter(runs.iter().map(|run| run.json["plan"]["share"].to_string()));
+    if shares.len() < runs.len() {
+        notes.push(
+            "several generators had the same users: each counts for each, and their backends were not compared \
+             between generators. Give each generator its --share"
+                .to_owned(),
+        );
+    }
     merged["notes"] = json!(notes);
     Ok((merged, all))
+}
+
+/// A result that is given twice would double the rate.
+fn refuse_copies(runs: &[Saved]) -> Result<(), Error> {
+    for (at, run) in runs.iter().enumerate() {
+        if let Some(same) = runs[..at].iter().find(|other| other.json == run.json) {
+            let problem = format!("{} and {} are the same run", same.name, run.name);
+            return Err(wrong(problem, "each generator's result once"));
+        }
+    }
+    Ok(())
 }
 
 /// The pauses of all generators' sessions. What has a time of one generator is left out.

@@ -1,11 +1,13 @@
-//! What the director costs: CPU time and memory of its process, or processes.
+//! What the target costs: CPU time and memory of its processes, with their children.
 
+use std::collections::BTreeSet;
 use std::io;
 
 use serde::Serialize;
 
 use crate::clock::CpuClock;
 use crate::error::Error;
+use crate::process_tree::{cpu_of_ended_children, descendants};
 
 /// New users below which a memory figure per user would mostly be noise.
 const USERS_FOR_MEMORY: u64 = 10_000;
@@ -16,7 +18,9 @@ pub(crate) struct Processes(Vec<Process>);
 impl Processes {
     /// Begins to measure these processes. `None`: `pids` is empty.
     pub(crate) fn new(pids: &[u32]) -> Result<Option<Self>, Error> {
-        let list = pids.iter().map(|pid| Process::new(*pid));
+        let list = BTreeSet::from_iter(pids)
+            .into_iter()
+            .map(|pid| Process::new(*pid));
         let list = list.collect::<Result<Vec<_>, _>>()?;
         Ok((!list.is_empty()).then_some(Self(list)))
     }
@@ -41,10 +45,16 @@ impl Processes {
         Ok(Reading { cpu, rss: 0 })
     }
 
+    /// A child may end at any time. Its CPU time is then its parent's, which is read last.
     fn sum(&self, of: fn(&Process) -> Result<u64, Error>) -> Result<u64, Error> {
+        let roots = self.0.iter().map(|process| process.pid).collect();
+        let children = descendants(&roots).into_iter().rev();
+        let of_children = children
+            .filter_map(|pid| of(&Process::new(pid).ok()?).ok())
+            .sum();
         self.0
             .iter()
-            .try_fold(0, |sum, process| Ok(sum + of(process)?))
+            .try_fold(of_children, |sum: u64, process| Ok(sum + of(process)?))
     }
 
     /// The sum of a run. Readings are from before it, from the beginning of the measured part, from the end of its
@@ -90,7 +100,7 @@ pub(crate) struct Reading {
 /// What the target's processes used.
 #[derive(Clone, Debug, Serialize)]
 pub struct ProcessUse {
-    /// The processes; what follows is their sum.
+    /// The processes; what follows is their sum, with their children.
     pub pids: Vec<u32>,
     /// The name or names of the processes, to see that they were the right ones.
     pub name: String,
@@ -121,10 +131,11 @@ impl Process {
     }
 
     fn cpu(&self) -> Result<u64, Error> {
-        self.clock.nanos().map_err(|source| Error::Process {
+        let own = self.clock.nanos().map_err(|source| Error::Process {
             pid: self.pid,
             source,
-        })
+        })?;
+        Ok(own + cpu_of_ended_children(self.pid).unwrap_or(0))
     }
 
     fn rss(&self) -> Result<u64, Error> {
@@ -177,7 +188,34 @@ mod tests {
         assert_eq!(used.cpu_share, 0.5);
         assert_eq!(used.bytes_per_new_user, Some(50.0));
         let twice = Processes::new(&[std::process::id(); 2]).unwrap().unwrap();
-        assert!(twice.at_end().unwrap().rss > reading.rss / 10 * 15);
+        assert_eq!(twice.0.len(), 1);
         assert!(Processes::new(&[std::process::id(), u32::MAX]).is_err());
+    }
+
+    #[test]
+    fn children_count_while_they_run_and_after_their_end() {
+        use std::io::{BufRead, BufReader, Write};
+        use std::process::{Command, Stdio};
+
+        // The master only waits. Its child works until it has used a second of CPU time, as the limit says.
+        let script =
+            "read go; (ulimit -S -t 1; trap 'echo worked; read go; exit' XCPU; while :; do :; done)
+                      echo ended; read go";
+        let mut master = Command::new("sh");
+        let master = master
+            .args(["-c", script])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped());
+        let mut master = master.spawn().unwrap();
+        let measured = Processes::new(&[master.id()]).unwrap().unwrap();
+        let mut said = BufReader::new(master.stdout.take().unwrap()).lines();
+        for step in ["worked", "ended"] {
+            writeln!(master.stdin.as_ref().unwrap()).unwrap();
+            assert_eq!(said.next().unwrap().unwrap(), step);
+            let seconds = measured.cpu_only().unwrap().cpu as f64 / 1e9;
+            assert!((0.7..1.5).contains(&seconds), "{step}: {seconds}");
+        }
+        drop(master.stdin.take());
+        master.wait().unwrap();
     }
 }

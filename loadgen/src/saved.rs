@@ -136,6 +136,20 @@ impl Saved {
         parsed.map_err(|error| Error::kernel("cannot read JSON")(std::io::Error::other(error)))
     }
 
+    /// The result for a legend. A server that refuses all logins has the lowest latencies.
+    #[cfg(feature = "pictures")]
+    pub(crate) fn with_failures_in_name(&self) -> Self {
+        let mut marked = self.clone();
+        if self.json["passed"] == false {
+            let errors = self.json["errors"].as_object().into_iter().flatten();
+            let errors = errors.filter(|(_, count)| count.as_u64() > Some(0));
+            let errors =
+                errors.map(|(kind, count)| format!(", {count} {}", kind.replace('_', " ")));
+            marked.name = format!("{} (FAILED{})", self.name, String::from_iter(errors));
+        }
+        marked
+    }
+
     /// The pauses of its sessions, in the place of the latencies of logins.
     pub(crate) fn pauses(&self) -> Option<Self> {
         let pauses = self.json.pointer("/sessions/pauses")?;

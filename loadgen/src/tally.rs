@@ -11,6 +11,7 @@ use crate::error::Error;
 use crate::outages::Outages;
 use crate::plan::Plan;
 use crate::record::{Kind, Recorder};
+use crate::refusals::Refusals;
 use crate::reply::{Reply, parse};
 use crate::stub_auth::Answers;
 use crate::team::Team;
@@ -68,6 +69,7 @@ pub(crate) struct Tally {
     /// Logins to be tried again, for the workload.
     pub(crate) again: Vec<Login>,
     pub(crate) retries: Retries,
+    pub(crate) refusals: Refusals,
     tries: u8,
     /// Who gives users their tags, if the plan does.
     tags: Option<Answers>,
@@ -88,6 +90,7 @@ impl Tally {
             connected: 0,
             again: Vec::new(),
             retries: Retries::default(),
+            refusals: Refusals::default(),
             tries: plan.retry.times,
             tags: auth.filter(|auth| !auth.tags.is_empty()).map(Answers::new),
             by_tag: vec![(0, 0); auth.map_or(0, |auth| auth.tags.len())],
@@ -98,6 +101,7 @@ impl Tally {
     pub(crate) fn add(&mut self, other: Self) -> Result<(), Error> {
         self.checker.add(&other.checker);
         self.retries.add(&other.retries);
+        self.refusals.add(other.refusals);
         for ((ended, succeeded), (more_ended, more_succeeded)) in
             self.by_tag.iter_mut().zip(other.by_tag)
         {

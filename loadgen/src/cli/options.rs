@@ -8,13 +8,15 @@ use clap::Args;
 use ipnet::IpNet;
 use loadgen::{
     Accounts, Amount, Connections, Error, FailIf, Load, MAX_CONNECTIONS, Plan, Popularity, Retry,
-    Session, StubConfig, Target, Users,
+    Session, Share, StubConfig, Target, Users,
 };
 
 /// Logins per second of a search's first run.
 const FIRST_RATE: f64 = 1000.0;
 /// In an open loop, requests in flight on a connection: a limit that is not to be reached.
 const IN_FLIGHT_OPEN: u32 = 1024;
+/// A later start is a mistake, such as a time in milliseconds.
+const LATEST_START: Duration = Duration::from_secs(3600);
 
 #[derive(Args, Clone)]
 pub(super) struct Stub {
@@ -40,9 +42,9 @@ pub(super) struct Stub {
 
 #[derive(Args)]
 pub(super) struct Run {
-    /// What to drive: login:PATH, userdb:PATH, authreply:PATH, or a mail server or proxy as
-    /// imap:HOST:PORT, imaps:, imap-starttls:, pop3:, pop3s:, pop3-starttls:. Can be repeated:
-    /// several entry points of one service, such as the directors of a ring.
+    /// What to drive: a mail proxy or server as imap:HOST:PORT, imaps:, imap-starttls:, pop3:, pop3s: or
+    /// pop3-starttls:, or a director as login:PATH, userdb:PATH or authreply:PATH. Can be repeated:
+    /// several entry points of one service, such as the proxies of a ring.
     #[arg(long = "target", required = true)]
     targets: Vec<Target>,
     #[command(flatten)]
@@ -94,6 +96,12 @@ pub(super) struct Run {
     /// Users and passwords from this file: lines of NAME:PASSWORD.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["suffix", "password", "new_users"])]
     accounts: Option<PathBuf>,
+    /// One of several generators: log in only this part of the users, such as 2/3 for the second of three.
+    #[arg(long, value_name = "NUMBER/OF")]
+    share: Option<Share>,
+    /// Begin at this time, in seconds since 1970, as several generators should: $(date -d '1 min' +%s).
+    #[arg(long, value_name = "TIME")]
+    start_at: Option<u64>,
     /// Share of logins with a wrong password, which must be refused, 0 to 1.
     #[arg(long, default_value_t = 0.0)]
     wrong_password_share: f64,
@@ -129,7 +137,7 @@ pub(super) struct Run {
     /// Give up after this many seconds without any reply.
     #[arg(long, default_value_t = 65.0)]
     reply_timeout: f64,
-    /// Measure CPU time and memory of this process: the director's. Can be repeated; several are
+    /// Measure CPU time and memory of this process, with its children. Can be repeated; several are
     /// summed.
     #[arg(long = "pid", value_name = "PID")]
     pids: Vec<u32>,
@@ -317,7 +325,13 @@ impl Run {
             (Connections::Kept, Load::Closed) => 32,
             (Connections::Kept, _) => IN_FLIGHT_OPEN,
         };
-        let accounts = self.accounts.as_deref().map(Accounts::read).transpose()?;
+        let accounts = match (
+            self.accounts.as_deref().map(Accounts::read).transpose()?,
+            self.share,
+        ) {
+            (Some(all), Some(share)) => Some(all.share(share)?),
+            (all, _) => all,
+        };
         let known = self.known(accounts.as_ref(), defaults.is_mail());
         let time = seconds("--seconds", self.seconds)?;
         Ok(Plan {
@@ -332,6 +346,7 @@ impl Run {
             users: self.new_users.map_or(known, |first| Users::New { first }),
             prefix: self.prefix.clone(),
             suffix: self.suffix.clone(),
+            share: self.share,
             password: self.password.clone(),
             accounts,
             popularity: self
@@ -359,6 +374,21 @@ impl Run {
             interval: seconds("--interval", self.interval)?,
             expect_host: !self.no_host,
         })
+    }
+
+    /// Waits for `--start-at`.
+    pub(super) fn wait_for_start(&self) -> Result<(), Error> {
+        let Some(seconds) = self.start_at else {
+            return Ok(());
+        };
+        let left =
+            loadgen::time_until(Duration::from_secs(seconds)).filter(|left| *left <= LATEST_START);
+        std::thread::sleep(left.ok_or_else(|| Error::Plan {
+            setting: "--start-at",
+            problem: "that time has passed, or is over an hour away".to_owned(),
+            right: "seconds since 1970, as in $(date -d '1 min' +%s)",
+        })?);
+        Ok(())
     }
 
     /// The plan of the first run of a search.

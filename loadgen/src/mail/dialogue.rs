@@ -1,6 +1,8 @@
 //! One mail session as a pure function from lines to lines: greeting, TLS, login, where it is,
 //! idling or commands, end.
 
+use base64::prelude::{BASE64_STANDARD, Engine};
+
 use crate::plan::{MailProtocol, Security};
 
 /// What a session does while it is held.
@@ -153,6 +155,12 @@ impl Dialogue {
             }
             State::Greeting if line.starts_with(b"* BYE") => Step::Refused { temporary: true },
             State::StartTls if line.starts_with(b"t OK") => Step::StartTls,
+            State::Login if line.starts_with(b"+") => {
+                let plain = [b"\0", script.user, b"\0", script.password].concat();
+                out.extend_from_slice(BASE64_STANDARD.encode(plain).as_bytes());
+                out.extend_from_slice(b"\r\n");
+                Step::Wait
+            }
             State::Login if line.starts_with(b"a OK") => {
                 self.look(line, script);
                 self.identify(script, b"i ID NIL\r\n", out);
@@ -258,6 +266,11 @@ impl Dialogue {
 
     fn log_in(&mut self, script: &Script<'_>, out: &mut Vec<u8>) {
         match script.protocol {
+            // A quoted string has only ASCII.
+            MailProtocol::Imap if !script.user.is_ascii() || !script.password.is_ascii() => {
+                self.state = State::Login;
+                out.extend_from_slice(b"a AUTHENTICATE PLAIN");
+            }
             MailProtocol::Imap => {
                 self.state = State::Login;
                 out.extend_from_slice(b"a LOGIN ");
@@ -374,6 +387,25 @@ mod tests {
             (step, out.to_owned()),
             "{line}"
         );
+    }
+
+    #[test]
+    fn a_password_with_an_umlaut_goes_by_sasl() {
+        let script = Script {
+            security: Security::Plain,
+            user: b"a",
+            password: "ü".as_bytes(),
+            ..IMAP
+        };
+        let mut dialogue = Dialogue::new();
+        expect(
+            &mut dialogue,
+            &script,
+            "* OK hi",
+            Step::Wait,
+            "a AUTHENTICATE PLAIN\r\n",
+        );
+        expect(&mut dialogue, &script, "+ ", Step::Wait, "AGEAw7w=\r\n");
     }
 
     #[test]

@@ -332,7 +332,13 @@ impl Sessions {
                 }
                 Step::Entered => self.entered(shared, index),
                 Step::Settled => self.settled(shared, index),
-                Step::Refused { temporary } => self.refused(shared, index, temporary),
+                Step::Refused { temporary } => {
+                    let client = &self.clients[index];
+                    if client.login.is_some_and(|login| !login.wrong) {
+                        shared.tally.refusals.note(&client.inbox[begin..end]);
+                    }
+                    self.refused(shared, index, temporary);
+                }
                 Step::Answered { is_good } => self.answered(index, is_good),
                 Step::Over if self.clients[index].state != State::Leaving => return Ok(true),
                 Step::Over => self.clients[index].awaits_goodbye = false,

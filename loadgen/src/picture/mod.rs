@@ -114,7 +114,11 @@ enum Chart {
 
 /// The charts of a sheet, from the top.
 fn charts(runs: &[Saved]) -> Vec<Chart> {
-    let logins: Vec<_> = runs.iter().cloned().zip(COLOURS).collect();
+    let logins: Vec<_> = runs
+        .iter()
+        .map(Saved::with_failures_in_name)
+        .zip(COLOURS)
+        .collect();
     let pauses = |(run, colour): &Curve| Some((run.pauses()?, *colour));
     let pauses: Vec<_> = logins.iter().filter_map(pauses).collect();
     let held: Vec<_> = logins.iter().filter_map(CountLine::of_sessions).collect();

@@ -10,6 +10,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::accounts::Accounts;
+use crate::share::Share;
 use crate::stub_auth::StubConfig;
 pub use target::{MailProtocol, MailTarget, Security, Target};
 
@@ -257,6 +258,9 @@ pub struct Plan {
     pub prefix: String,
     /// User names end with this, such as `@example.com`. Printable ASCII.
     pub suffix: String,
+    /// This generator's part of the users. `accounts` has only that part.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub share: Option<Share>,
     /// Every user's password; `{n}` in it is the user's number. Never written to a result.
     #[serde(skip)]
     pub password: String,
@@ -318,6 +322,7 @@ impl Plan {
             },
             prefix: "user".to_owned(),
             suffix: String::new(),
+            share: None,
             password: "pw".to_owned(),
             accounts: None,
             popularity: Popularity::Uniform,

@@ -163,12 +163,17 @@ pub struct Report {
     pub intervals: Vec<Interval>,
     /// Users that were given a backend.
     pub users: u64,
+    /// Those among them that were given one more than once. Only they can show a change.
+    pub users_seen_twice: u64,
     /// Users that were given more than one backend.
     pub users_moved: u64,
     /// Users and lookups by backend.
     pub backends: Vec<Backend>,
     /// What was wrong.
     pub errors: Errors,
+    /// One of each kind of reply by which a mail server has refused a right password.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub refusals: Vec<String>,
     /// Logins that were tried again.
     pub retries: Retries,
     /// Logins that auth refused because the plan wanted it so.
@@ -264,12 +269,14 @@ impl Report {
             distribution: export::points(&recorder.latency),
             intervals: recorder.intervals(),
             users,
+            users_seen_twice: checker.users_seen_twice(),
             users_moved,
             backends: checker.backends(),
             errors: checker.errors,
+            refusals: outcome.tally.refusals.samples(),
             retries: outcome.tally.retries,
             refused_as_planned: checker.refused_as_planned,
-            notes: notes::of(plan, &outcome, target.is_some(), sessions.as_ref()),
+            notes: notes::of(plan, &outcome, seconds, target.is_some(), sessions.as_ref()),
             sessions,
             recovery,
             target,

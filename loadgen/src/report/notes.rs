@@ -7,6 +7,7 @@ use crate::plan::{Load, Plan};
 pub(super) fn of(
     plan: &Plan,
     outcome: &Outcome,
+    seconds: f64,
     target_read: bool,
     sessions: Option<&SessionFigures>,
 ) -> Vec<String> {
@@ -49,10 +50,13 @@ pub(super) fn of(
     let errors = &outcome.tally.checker.errors;
     let retries = &outcome.tally.retries;
     let slowed = errors.refused + errors.timed_out + errors.temporary_failure + retries.total();
-    if plan.is_mail() && plan.sources.len() < 2 && slowed > 0 {
+    // By Little's law.
+    let in_progress = recorder.latency.mean() / 1e9 * recorder.latency.len() as f64 / seconds;
+    if plan.is_mail() && plan.sources.len() < 2 && (slowed > 0 || in_progress >= CROWDED) {
         notes.push(
-            "all sessions came from one address: Dovecot delays its logins after failures (auth_penalty) and limits \
-             its sessions of one user (mail_max_userip_connections); --source gives more"
+            "all sessions came from one address, so this may measure a limit for one address: Homing lets it have 50 \
+             logins in progress, and Dovecot delays it after failures (auth_penalty) and limits its sessions of one \
+             user (mail_max_userip_connections); --source gives more"
                 .to_owned(),
         );
     }
@@ -77,3 +81,5 @@ fn of_sessions(plan: &Plan, sessions: &SessionFigures) -> Vec<String> {
 
 /// From this many nanoseconds on without an answer a target stood still.
 const STANDSTILL: u64 = 1_000_000_000;
+/// From this many logins in progress on average, a limit for one address may have set the pace.
+const CROWDED: f64 = 40.0;

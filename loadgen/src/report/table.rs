@@ -300,8 +300,8 @@ impl Report {
                 grouped(self.users)
             )?;
         } else {
-            let (all, stayed) = (grouped(self.users), grouped(self.users - self.users_moved));
-            writeln!(f, "\nsame user, same backend: {stayed} of {all}")?;
+            writeln!(f)?;
+            write_same_backend(f, self.users_seen_twice, self.users_moved)?;
         }
         if self.retries.total() > 0 {
             let retries = &self.retries;
@@ -325,6 +325,9 @@ impl Report {
         for (kind, count) in self.errors.by_kind().iter().filter(|(_, count)| *count > 0) {
             writeln!(f, "ERROR {kind}: {}", grouped(*count))?;
         }
+        for reply in &self.refusals {
+            writeln!(f, "refused with: {reply}")?;
+        }
         self.write_session_errors(f)?;
         if self.ended.is_the_targets() {
             writeln!(f, "ERROR {}", self.ended.explained(&self.plan))?;
@@ -337,6 +340,28 @@ impl Report {
             .into_iter()
             .try_for_each(|note| writeln!(f, "NOTE {note}"))
     }
+}
+
+/// The check that each user has one backend. A user who was seen once says nothing about it.
+pub(crate) fn write_same_backend(
+    f: &mut fmt::Formatter<'_>,
+    seen_twice: u64,
+    moved: u64,
+) -> fmt::Result {
+    if seen_twice == 0 {
+        return writeln!(
+            f,
+            "no user was seen twice, so whether each has one backend is NOT CHECKED"
+        );
+    }
+    let (stayed, all) = (
+        grouped(seen_twice.saturating_sub(moved)),
+        grouped(seen_twice),
+    );
+    writeln!(
+        f,
+        "same user, same backend: {stayed} of {all} who were seen twice"
+    )
 }
 
 /// One line of the table for a histogram.
