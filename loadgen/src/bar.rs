@@ -45,7 +45,7 @@ impl Bar {
         Some(bar)
     }
 
-    fn line(&self, interval: &Lap) {
+    fn line(&self, interval: &Lap, unit: &str) {
         if !self.lines || interval.at <= self.last.replace(interval.at) {
             return;
         }
@@ -58,7 +58,7 @@ impl Bar {
         let [p50, p99, max] = [latency.p50, latency.p99, latency.max].map(micros);
         let found = match latency.count {
             0 => "no answer".to_owned(),
-            _ => format!("{rate:>12} logins/s  p50 {p50:>9}  p99 {p99:>9}  max {max:>9}"),
+            _ => format!("{rate:>12} {unit}s/s  p50 {p50:>9}  p99 {p99:>9}  max {max:>9}"),
         };
         // Nobody may read it: that is no reason to end the run.
         let _ = writeln!(std::io::stderr(), "{:>8.1} s {found}", at + seconds);
@@ -76,7 +76,7 @@ impl Bar {
     pub fn show(&self, progress: &Progress) {
         let Some(bar) = &self.bar else {
             if let Some(interval) = &progress.interval {
-                self.line(interval);
+                self.line(interval, progress.unit);
             }
             return;
         };

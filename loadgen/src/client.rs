@@ -194,7 +194,7 @@ impl Client {
                 kind: match target {
                     Target::Userdb(_) => Kind::Userdb,
                     Target::Authreply(_) => Kind::Authreply,
-                    Target::Login(_) | Target::Mail(_) => Kind::Login,
+                    Target::Login(_) | Target::Mail(_) | Target::Delivery(_) => Kind::Login,
                 },
                 path: target.path().unwrap_or(Path::new("")).to_owned(),
                 parameters: parameters.into_bytes(),
@@ -356,6 +356,7 @@ mod tests {
             user,
             start,
             tried: 0,
+            device: 0,
             is_reconnect: false,
             wrong: false,
         }

@@ -61,6 +61,12 @@ pub fn time_until(since_1970: Duration) -> Option<Duration> {
     Duration::try_from_secs_f64(since_1970.as_secs_f64() - wall_time_of(now())).ok()
 }
 
+/// The wall clock.
+pub(crate) fn timestamp() -> jiff::Timestamp {
+    let nanos = read(libc::CLOCK_REALTIME).unwrap_or(0);
+    jiff::Timestamp::from_nanosecond(nanos.into()).unwrap_or_default()
+}
+
 fn read(clock: libc::clockid_t) -> io::Result<u64> {
     let mut time = libc::timespec {
         tv_sec: 0,

@@ -4,6 +4,7 @@ use hdrhistogram::Histogram;
 use serde::Serialize;
 
 use crate::error::Error;
+use crate::interval::Interval;
 use crate::latency::{Percentiles, add, encoded, histogram};
 
 /// How a login ended.
@@ -44,7 +45,7 @@ impl Ending {
 #[derive(Clone, Debug, Serialize)]
 pub struct Group {
     /// What the group's logins have in common: `outcome`, `target`, `tag` or `handshake`. By `command` they are not
-    /// logins, but commands of mail sessions, and by `phase` the parts of each attempt to log in.
+    /// logins, but other requests and notices, and by `phase` the parts of each attempt to log in.
     pub by: &'static str,
     /// The group's value of the property `by`.
     pub name: String,
@@ -52,6 +53,9 @@ pub struct Group {
     pub latency: Percentiles,
     /// The whole histogram, in nanoseconds, as HdrHistogram's interval logs have it.
     pub histogram: String,
+    /// The latencies by interval, of a group by `command`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub intervals: Vec<Interval>,
 }
 
 /// Histograms of nanoseconds by one property.
@@ -110,6 +114,7 @@ impl Groups {
                 name: name.clone(),
                 latency: Percentiles::of(histogram),
                 histogram: encoded(histogram)?,
+                intervals: Vec::new(),
             })
         })
         .collect()

@@ -1,6 +1,5 @@
-//! Load generator for mail directors and mail proxies: drives a director's sockets with lookups or
-//! a proxy with whole mail sessions, checks every reply, and measures latency and what the
-//! target's processes use.
+//! Load generator for mail proxies and directors: drives a proxy with mail sessions and deliveries, or a director's
+//! sockets with lookups, checks every reply, and measures latency and what the target's processes use.
 //!
 //! [`run`] executes one [`Plan`] and gives a [`Report`], which prints as a table and serialises as
 //! JSON. [`StubAuth`] is the auth server to put behind the director, so that only the director is
@@ -28,7 +27,9 @@
 //! | `team`, `placements` | what the threads of a run share |
 //! | `lookups`, `client`, `lines`, `reply` | connections to a director's sockets |
 //! | `mail` | mail sessions |
-//! | `tally`, `check`, `ending`, `refusals`, `record`, `latency`, `outages`, `outcome` | what is noted |
+//! | `delivery` | deliveries, and whether their mails arrive |
+//! | `day` | both at once |
+//! | `tally`, `check`, `ending`, `refusals`, `record`, `requests`, `interval`, `latency`, `outages`, `outcome` | what is noted |
 //! | `process`, `process_tree`, `machine` | what the target and the generator's machine use |
 //! | `report`, `ended`, `saved`, `picture`, `bar` | what is told |
 //! | `error` | what can stop a run |
@@ -46,11 +47,14 @@ mod client;
 mod clock;
 mod compare;
 mod credentials;
+mod day;
+mod delivery;
 mod ended;
 mod ending;
 mod engine;
 mod error;
 mod fleet;
+mod interval;
 mod latency;
 mod limits;
 mod lines;
@@ -72,6 +76,7 @@ mod record;
 mod refusals;
 mod reply;
 mod report;
+mod requests;
 mod rng;
 #[cfg_attr(
     not(feature = "pictures"),
@@ -92,9 +97,11 @@ pub use bar::Bar;
 pub use check::{Backend, Errors};
 pub use clock::time_until;
 pub use compare::{Comparison, Ratio, compare};
+pub use delivery::ledger::Arrivals;
 pub use ended::Ended;
 pub use ending::Group;
 pub use error::Error;
+pub use interval::Interval;
 pub use latency::Percentiles;
 pub use limits::allow_all_descriptors;
 pub use machine::Machine;
@@ -102,17 +109,16 @@ pub use merge::{Merged, merge};
 pub use objective::FailIf;
 pub use pin::pin_this_thread;
 pub use plan::{
-    Amount, Connections, Load, MAX_CONNECTIONS, MAX_IN_FLIGHT, MAX_INTERVALS, MAX_STORM,
-    MAX_TARGETS, MAX_USERS, MailProtocol, MailTarget, Plan, Popularity, Retry, Security, Session,
-    Target, Users,
+    Amount, Connections, DeliveryProtocol, Load, MAX_CONNECTIONS, MAX_IN_FLIGHT, MAX_INTERVALS,
+    MAX_STORM, MAX_TARGETS, MAX_USERS, Mail, MailProtocol, MailTarget, Plan, Popularity, Retry,
+    Security, Session, Target, Users,
 };
 pub use process::ProcessUse;
-pub use record::Interval;
 pub use report::export::named_distributions;
 pub use report::table::grouped;
 pub use report::{
     Bottleneck, Exec, GeneratorUse, Handshakes, Held, InService, Lap, Pauses, Point, Progress,
-    Recovery, Report, SessionFigures, Units,
+    Recovery, Report, SessionFigures, Tried, Units,
 };
 pub use saved::Saved;
 pub use search::{Step, search};
@@ -137,6 +143,9 @@ pub fn run_until(
 ) -> Result<Report, Error> {
     plan.check()?;
     limits::raise(plan)?;
-    let outcome = engine::threads::run(plan, stop, &mut progress)?;
+    if plan.is_mixed_day() {
+        return day::run(plan, stop, &mut progress);
+    }
+    let outcome = engine::threads::run(plan, None, stop, &mut progress)?;
     Report::new(plan, outcome)
 }

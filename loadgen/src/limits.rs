@@ -17,7 +17,14 @@ pub(crate) fn raise(plan: &Plan) -> Result<(), Error> {
     } else {
         1
     };
-    raise_to(u64::from(plan.connections) * ends + 2 * u64::from(plan.threads - 1) + OTHERS)
+    let senders = if plan.is_mixed_day() {
+        plan.mail.senders
+    } else {
+        0
+    };
+    raise_to(
+        u64::from(plan.connections + senders) * ends + 2 * u64::from(plan.threads - 1) + OTHERS,
+    )
 }
 
 /// Raises the soft limit of descriptors to the hard one, for a server that cannot know how many clients will come.

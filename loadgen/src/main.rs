@@ -33,7 +33,7 @@ const UNUSABLE: u8 = 2;
 #[derive(Parser)]
 #[command(
     version,
-    about = "Drives mail proxies and directors with logins, checks every reply, measures"
+    about = "Drives mail proxies with sessions and deliveries, and directors with lookups. Checks every reply, and measures"
 )]
 struct Arguments {
     #[command(subcommand)]
@@ -45,11 +45,12 @@ enum Command {
     /// Drive a mail proxy or a director.
     Run(Box<Run>),
     /// Look for the highest rate at which no --fail-if holds and no check fails. The first run has --rate, or 1,000
-    /// logins a second, and each lasts --seconds. Files get the run with that rate.
+    /// a second, and each lasts --seconds; in a mixed day the search varies --mail-rate. Files get the run with the
+    /// highest rate, and --json and --picture all rates that were tried.
     Search(Box<Run>),
     /// Add up results of several generators that drove one service at the same time.
     Merge(MergeArgs),
-    /// Draw results that --json wrote on one sheet.
+    /// Draw results that --json wrote on one sheet. Those of searches show latency against rate.
     #[cfg(feature = "pictures")]
     Plot {
         /// The sheet: .svg or .png.
@@ -246,21 +247,23 @@ fn search(arguments: &Run) -> Result<u8, Error> {
     };
     let best = loadgen::search(&plan, &arguments.fail_if, &stop, show, each);
     bar.clear();
-    let Some(best) = best? else {
-        let stopped = stop.load(Ordering::Relaxed);
-        print(&if stopped {
-            "stopped before a rate held"
-        } else {
-            "no rate held"
-        });
-        return Ok(FAILED);
-    };
-    print(&format_args!(
-        "\nthe highest rate that held: {:.0} logins/s\n\n{}",
-        best.rate, best.report
-    ));
-    files.write(&best.report)?;
-    Ok(if stop.load(Ordering::Relaxed) {
+    let is_stopped = stop.load(Ordering::Relaxed);
+    let best = best?;
+    let held = best.as_ref().filter(|best| best.failures.is_empty());
+    match held {
+        Some(best) => print(&format_args!(
+            "\nthe highest rate that held: {:.0} {}s/s\n\n{}",
+            best.rate,
+            best.unit(),
+            best.report
+        )),
+        None if is_stopped => print(&"stopped before a rate held"),
+        None => print(&"no rate held"),
+    }
+    if let Some(best) = &best {
+        files.write(&best.report)?;
+    }
+    Ok(if held.is_none() || is_stopped {
         FAILED
     } else {
         0

@@ -9,16 +9,18 @@ use hdrhistogram::Histogram;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
+use crate::delivery::ledger::Arrivals;
 use crate::error::Error;
+use crate::interval::Interval;
 use crate::latency::{Percentiles, add, decoded, encoded, histogram};
-use crate::record::Interval;
-use crate::report::export::{interval_log, points};
+use crate::report::export::{all_groups, interval_log, points};
 use crate::report::table::{PERCENTILES, grouped, micros, write_percentiles, write_same_backend};
 use crate::report::{InService, Pauses, Recovery};
-use crate::saved::Saved;
+use crate::saved::{Saved, unit_of};
 
 /// What is counted, and adds up.
-const COUNTS: [&str; 16] = [
+const COUNTS: [&str; 17] = [
+    "/arrivals",
     "/begun",
     "/lookups",
     "/per_second",
@@ -51,8 +53,7 @@ pub struct Merged<'a>(pub &'a Value);
 impl Merged<'_> {
     /// The interval log of all generators, in the format of [`Report::hlog`](crate::Report::hlog).
     pub fn hlog(&self) -> Result<Vec<u8>, Error> {
-        let intervals = Vec::<Interval>::deserialize(&self.0["intervals"]).unwrap_or_default();
-        if intervals.is_empty() {
+        if self.0["intervals"].as_array().is_none_or(Vec::is_empty) {
             let problem =
                 "--hlog: the intervals of the results differ in length, or have no histograms"
                     .to_owned();
@@ -63,7 +64,7 @@ impl Merged<'_> {
         }
         let partial =
             (self.0["complete"] != true).then(|| "PARTIAL RESULT: a run was cut short".to_owned());
-        interval_log(self.0["began"].as_f64().unwrap_or(0.0), partial, &intervals)
+        interval_log(self.0, partial)
     }
 }
 
@@ -71,25 +72,30 @@ impl fmt::Display for Merged<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let number = |path: &str| self.0.pointer(path).and_then(Value::as_f64).unwrap_or(0.0);
         let count = |path: &str| grouped(number(path).round() as u64);
+        let units = format!("{}s", unit_of(self.0));
         writeln!(f, "generators      {}", count("/plan/generators"))?;
         writeln!(
             f,
-            "logins          {} in {:.2} s",
+            "{units:<15} {} in {:.2} s",
             count("/lookups"),
             number("/seconds")
         )?;
-        writeln!(f, "logins/s        {}", count("/per_second"))?;
+        writeln!(f, "{:<15} {}", units + "/s", count("/per_second"))?;
         for (name, field) in PERCENTILES {
             let value = micros(number(&format!("/latency/{field}")));
             writeln!(f, "latency {name:<7} {value}")?;
         }
-        let groups = self.0["groups"].as_array().into_iter().flatten();
-        for phase in groups.filter(|group| group["by"] == "phase") {
+        for (_, group) in all_groups(self.0) {
+            let indent = match group["by"].as_str() {
+                Some("phase") => "  ",
+                Some("command") => "",
+                _ => continue,
+            };
             if let (Some(name), Ok(latency)) = (
-                phase["name"].as_str(),
-                Percentiles::deserialize(&phase["latency"]),
+                group["name"].as_str(),
+                Percentiles::deserialize(&group["latency"]),
             ) {
-                write_percentiles(f, &format!("  {name}"), &latency)?;
+                write_percentiles(f, &format!("{indent}{name}"), &latency)?;
             }
         }
         if self.0["sessions"].is_object() {
@@ -110,9 +116,14 @@ impl fmt::Display for Merged<'_> {
             }
             _ => writeln!(f, "whether each user has one backend is NOT CHECKED")?,
         }
-        for (kind, found) in self.0["errors"].as_object().into_iter().flatten() {
-            if found.as_u64() > Some(0) {
-                writeln!(f, "ERROR {}: {found}", kind.replace('_', " "))?;
+        if let Ok(arrivals) = Arrivals::deserialize(&self.0["arrivals"]) {
+            write!(f, "{arrivals}")?;
+        }
+        for (part, run) in [("", self.0), ("deliveries: ", &self.0["deliveries"])] {
+            for (kind, found) in run["errors"].as_object().into_iter().flatten() {
+                if found.as_u64() > Some(0) {
+                    writeln!(f, "ERROR {part}{}: {found}", kind.replace('_', " "))?;
+                }
             }
         }
         for note in self.0["notes"].as_array().into_iter().flatten() {
@@ -131,6 +142,17 @@ pub fn merge(runs: &[Saved]) -> Result<(Value, Histogram<u64>), Error> {
     };
     refuse_copies(runs)?;
     let mut merged = first.json.clone();
+    let deliveries: Vec<_> = runs.iter().filter_map(Saved::deliveries).collect();
+    let is_alike = |run: &Saved| unit_of(&run.json) == unit_of(&first.json);
+    if !runs.iter().all(is_alike) || ![0, runs.len()].contains(&deliveries.len()) {
+        return Err(wrong(
+            "only some of the runs have deliveries".to_owned(),
+            "runs of one kind",
+        ));
+    }
+    if !deliveries.is_empty() {
+        merged["deliveries"] = merge(&deliveries)?.0;
+    }
     let (mut all, mut groups) = (histogram()?, Vec::new());
     for run in runs {
         let Some(histogram) = run.json["histogram"].as_str().and_then(decoded) else {
@@ -179,13 +201,21 @@ pub fn merge(runs: &[Saved]) -> Result<(Value, Histogram<u64>), Error> {
     merged["latency"] = json!(Percentiles::of(&all));
     merged["distribution"] = json!(points(&all));
     merged["histogram"] = json!(encoded(&all)?);
-    merged["intervals"] = json!(merge_intervals(runs, origin).unwrap_or_default());
+    merged["intervals"] = json!(merge_intervals(runs, origin, |run| Some(run)).unwrap_or_default());
     if let Some(recovery) = merge_recovery(runs, origin)? {
         merged["recovery"] = json!(recovery);
     }
     // Part of the plan: a comparison must see it.
     merged["plan"]["generators"] = json!(runs.len());
-    merged["groups"] = Value::Array(finish(groups)?);
+    let mut groups = finish(groups)?;
+    for group in groups.iter_mut().filter(|group| group["by"] == "command") {
+        let intervals = merge_intervals(runs, origin, |run| {
+            let mut groups = run["groups"].as_array()?.iter();
+            groups.find(|own| own["by"] == "command" && own["name"] == group["name"])
+        });
+        group["intervals"] = json!(intervals.unwrap_or_default());
+    }
+    merged["groups"] = Value::Array(groups);
     let (count, first, last) = (runs.len(), &first.name, &last.name);
     let mut notes = vec![format!("{count} results, {first} to {last}")];
     if until - from < seconds * 0.9 {
@@ -245,14 +275,22 @@ fn merge_pauses(merged: &mut Value, runs: &[Saved]) -> Result<(), Error> {
 
 /// Adds each interval to the nearest one of a grid that begins at `origin`, by the clocks of the generators.
 ///
-/// `None`: the lengths differ, or a result has no histograms of its intervals.
-fn merge_intervals(runs: &[Saved], origin: f64) -> Option<Vec<Interval>> {
+/// `part` chooses what has the intervals, if a result has that. `None`: the lengths differ, or a result has no
+/// histograms of its intervals.
+fn merge_intervals(
+    runs: &[Saved],
+    origin: f64,
+    part: impl Fn(&Value) -> Option<&Value>,
+) -> Option<Vec<Interval>> {
     let length_of = |run: &Saved| Duration::deserialize(&run.json["plan"]["interval"]).ok();
     let length = length_of(runs.first()?)?;
     let seconds = length.as_secs_f64();
     let mut grid = BTreeMap::<u64, Interval>::new();
     for run in runs {
-        let intervals = Vec::<Interval>::deserialize(&run.json["intervals"]).ok()?;
+        let Some(part) = part(&run.json) else {
+            continue;
+        };
+        let intervals = Vec::<Interval>::deserialize(&part["intervals"]).ok()?;
         if length_of(run)? != length || intervals.is_empty() {
             return None;
         }

@@ -4,10 +4,12 @@ use std::str::FromStr;
 
 use crate::report::Report;
 use crate::report::table::{grouped, micros};
+use crate::requests::Request;
 
 const RIGHT: &str = "expected MEASURE>VALUE or MEASURE<VALUE: p50, p90, p99, p99.9, max, mean, cpu or pause with a \
                      time (us, ms, s), rate with logins per second, lost with sessions, hit or never-back with users, \
-                     or outage-p50 to outage-max with a time; such as 'p99>5ms' or 'rate<2000'";
+                     or outage-p50 to outage-max with a time, \
+                     and so after delivery- and notice-; such as 'p99>5ms' or 'rate<2000'";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Measure {
@@ -57,12 +59,27 @@ const MEASURES: [(&str, Measure); 12] = [
     ("never-back", Measure::NeverBack),
 ];
 
+/// Whose times a percentile is of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Subject {
+    /// The run's logins, or its mails if it has deliveries alone.
+    Run,
+    Outage,
+    Delivery,
+    Notice,
+}
+
+const PREFIXES: [(&str, Subject); 3] = [
+    ("outage-", Subject::Outage),
+    ("delivery-", Subject::Delivery),
+    ("notice-", Subject::Notice),
+];
+
 /// A condition under which a run has failed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FailIf {
     measure: Measure,
-    /// The measure is of the times without service, not of the latencies of logins.
-    is_outage: bool,
+    subject: Subject,
     above: bool,
     /// Microseconds, logins per second, sessions or users.
     limit: f64,
@@ -72,7 +89,7 @@ pub struct FailIf {
 impl FailIf {
     /// Whether only a run that measures recovery has this figure.
     pub fn needs_recovery(&self) -> bool {
-        self.is_outage || matches!(self.measure, Measure::Hit | Measure::NeverBack)
+        self.subject == Subject::Outage || matches!(self.measure, Measure::Hit | Measure::NeverBack)
     }
 
     /// Why a result fails, if it does. What was not measured holds nothing.
@@ -84,9 +101,20 @@ impl FailIf {
                 self.text
             ));
         }
-        let latency = match recovery {
-            Some(recovery) if self.is_outage => &recovery.latency,
-            _ => &report.latency,
+        let latency = match self.subject {
+            Subject::Run => Some(&report.latency),
+            Subject::Outage => recovery.map(|recovery| &recovery.latency),
+            Subject::Delivery if report.plan.unit() == "mail" => Some(&report.latency),
+            Subject::Delivery => report
+                .deliveries
+                .as_ref()
+                .map(|deliveries| &deliveries.latency),
+            Subject::Notice => report
+                .request(Request::Notice)
+                .map(|notices| &notices.latency),
+        };
+        let Some(latency) = latency else {
+            return Some(format!("{}: there was none to measure", self.text));
         };
         let found = match self.measure {
             Measure::P50 => latency.p50,
@@ -120,7 +148,11 @@ impl FailIf {
             found < self.limit
         };
         let shown = match self.measure {
-            Measure::Rate => format!("{} logins/s", grouped(found.round() as u64)),
+            Measure::Rate => format!(
+                "{} {}s/s",
+                grouped(found.round() as u64),
+                report.plan.unit()
+            ),
             measure if measure.is_count() => grouped(found as u64),
             _ => micros(found),
         };
@@ -134,9 +166,13 @@ impl FromStr for FailIf {
     fn from_str(text: &str) -> Result<Self, String> {
         let at = text.find(['<', '>']).ok_or(RIGHT)?;
         let (name, limit) = (text[..at].trim(), text[at + 1..].trim());
-        let of_outage = name.strip_prefix("outage-");
+        let prefixed = |(prefix, subject): (&str, _)| Some((name.strip_prefix(prefix)?, subject));
+        let (bare, subject) = PREFIXES
+            .into_iter()
+            .find_map(prefixed)
+            .unwrap_or((name, Subject::Run));
         let known = MEASURES.iter().find(|(known, measure)| {
-            *known == name || (Some(*known) == of_outage && measure.is_of_histogram())
+            *known == bare && (subject == Subject::Run || measure.is_of_histogram())
         });
         let (_, measure) = known.ok_or_else(|| format!("there is no {name:?}; {RIGHT}"))?;
         let number_ends = limit.find(|letter: char| !letter.is_ascii_digit() && letter != '.');
@@ -157,7 +193,7 @@ impl FromStr for FailIf {
         let number = number.parse::<f64>().map_err(|_| RIGHT)?;
         Ok(Self {
             measure: *measure,
-            is_outage: of_outage.is_some(),
+            subject,
             above: text.as_bytes()[at] == b'>',
             limit: number * factor,
             text: text.trim().to_owned(),

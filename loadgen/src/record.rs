@@ -2,62 +2,13 @@
 //! work. Only logins count that began in the measured part, and each of them does.
 
 use hdrhistogram::Histogram;
-use hdrhistogram::serialization::{Serializer, V2Serializer};
-use serde::{Deserialize, Serialize};
 
 use crate::ending::{Ending, Groups};
 use crate::error::Error;
-use crate::latency::{Percentiles, add, decoded, encoded, from_bytes, histogram};
+use crate::interval::{Interval, sum_of, to_bytes};
+use crate::latency::{Percentiles, add, from_bytes, histogram};
 use crate::plan::{MAX_INTERVALS, Plan, Target};
 use crate::workload::{Login, nanos};
-
-/// Logins of one interval.
-#[derive(Clone, Debug, Deserialize, Serialize)]
-pub struct Interval {
-    /// Seconds since the measured part began.
-    pub at: f64,
-    /// How long the interval is, in seconds.
-    pub seconds: f64,
-    /// Microseconds from (intended) start to the end, by when that came.
-    pub latency: Percentiles,
-    /// The interval's histogram in the serialisation of HdrHistogram, version 2.
-    #[serde(
-        rename = "histogram",
-        serialize_with = "to_text",
-        deserialize_with = "from_text"
-    )]
-    pub(crate) encoded: Vec<u8>,
-}
-
-impl Interval {
-    /// Adds the logins that another thread or generator had in the same time.
-    pub(crate) fn add(&mut self, other: &Self) -> Result<(), Error> {
-        let sum = sum_of(&self.encoded, &other.encoded)?;
-        self.seconds = self.seconds.max(other.seconds);
-        self.latency = Percentiles::of(&sum);
-        self.encoded = to_bytes(&sum);
-        Ok(())
-    }
-}
-
-fn to_text<S: serde::Serializer>(bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
-    let text = from_bytes(bytes).and_then(|histogram| encoded(&histogram));
-    to.serialize_str(&text.map_err(serde::ser::Error::custom)?)
-}
-
-fn from_text<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
-    let histogram = decoded(&String::deserialize(from)?);
-    histogram
-        .as_ref()
-        .map(to_bytes)
-        .ok_or_else(|| serde::de::Error::custom("not a histogram"))
-}
-
-fn sum_of(one: &[u8], other: &[u8]) -> Result<Histogram<u64>, Error> {
-    let mut sum = from_bytes(one)?;
-    add(&mut sum, &from_bytes(other)?)?;
-    Ok(sum)
-}
 
 /// An interval as it is kept while the run goes on: what takes longer is done afterwards.
 struct Kept {
@@ -77,7 +28,7 @@ pub(crate) struct Recorder {
     current_end: u64,
     interval: u64,
     /// The latencies by outcome, by target and by tag.
-    pub(crate) groups: [Groups; 3],
+    pub(crate) groups: Vec<Groups>,
     /// By how much arrivals were sent later than intended although a slot was free.
     pub(crate) late: Histogram<u64>,
     /// Arrivals that had to wait because everything allowed was in flight.
@@ -98,17 +49,25 @@ impl Recorder {
         let targets = plan.targets.iter().map(name);
         let tags = plan.stub_auth.as_ref().map(|stub| stub.tags.clone());
         Ok(Self {
+            groups: vec![
+                Groups::by_ending(),
+                Groups::new("target", targets.collect()),
+                Groups::new("tag", tags.unwrap_or_default()),
+            ],
+            ..Self::with_interval(nanos(plan.interval))?
+        })
+    }
+
+    /// A recorder without groups. `interval` is in nanoseconds.
+    pub(crate) fn with_interval(interval: u64) -> Result<Self, Error> {
+        Ok(Self {
             latency: histogram()?,
             kept: Vec::new(),
             current: histogram()?,
             current_from: 0,
             current_end: u64::MAX,
-            interval: nanos(plan.interval).max(1),
-            groups: [
-                Groups::by_ending(),
-                Groups::new("target", targets.collect()),
-                Groups::new("tag", tags.unwrap_or_default()),
-            ],
+            interval: interval.max(1),
+            groups: Vec::new(),
             late: histogram()?,
             held_back: 0,
             replies: 0,
@@ -254,17 +213,6 @@ impl Recorder {
     }
 }
 
-fn to_bytes(histogram: &Histogram<u64>) -> Vec<u8> {
-    let mut encoded = Vec::new();
-    // What cannot be encoded is missing from the interval log only; a histogram that was made by
-    // `histogram` can be.
-    let written = V2Serializer::new().serialize(histogram, &mut encoded);
-    if written.is_err() {
-        encoded.clear();
-    }
-    encoded
-}
-
 fn keep(kept: &mut Vec<Kept>, (from, until): (u64, u64), histogram: &Histogram<u64>) {
     let encoded = to_bytes(histogram);
     if until > from && (kept.len() as u64) < MAX_INTERVALS {
@@ -297,6 +245,7 @@ fn interval(kept: &Kept, from: u64) -> Option<Interval> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::latency::{decoded, encoded};
 
     const SECOND: u64 = 1_000_000_000;
 
@@ -307,6 +256,7 @@ mod tests {
     fn reply(recorder: &mut Recorder, start: u64, now: u64) {
         let login = Login {
             user: 0,
+            device: 0,
             start,
             tried: 0,
             is_reconnect: false,

@@ -3,10 +3,15 @@
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
+#[cfg(feature = "pictures")]
+use crate::delivery::ledger::Arrivals;
 use crate::error::Error;
+use crate::latency::decoded;
+use crate::report::export::points;
 use crate::report::{Held, Recovery, Report};
+use crate::requests::Request;
 use crate::text_file;
 
 /// A result larger than this is no result: a day of intervals has up to 500 MB.
@@ -54,6 +59,16 @@ struct Known {
     distribution: Vec<Point>,
     #[serde(default)]
     intervals: Vec<Slice>,
+}
+
+/// What the rate and the latencies of a result in JSON are of, as [`Plan::unit`](crate::Plan::unit) says.
+pub(crate) fn unit_of(result: &Value) -> &'static str {
+    let mut targets = result["plan"]["targets"].as_array().into_iter().flatten();
+    let takes_mail = |kind: &str| kind.starts_with("lmtp") || kind.starts_with("submission");
+    match targets.all(|target| target["kind"].as_str().is_some_and(takes_mail)) {
+        true => "mail",
+        false => "login",
+    }
 }
 
 impl Saved {
@@ -141,10 +156,17 @@ impl Saved {
     pub(crate) fn with_failures_in_name(&self) -> Self {
         let mut marked = self.clone();
         if self.json["passed"] == false {
-            let errors = self.json["errors"].as_object().into_iter().flatten();
-            let errors = errors.filter(|(_, count)| count.as_u64() > Some(0));
-            let errors =
-                errors.map(|(kind, count)| format!(", {count} {}", kind.replace('_', " ")));
+            let counts = [&self.json["errors"], &self.json["deliveries"]["errors"]];
+            let counts = counts.into_iter().filter_map(Value::as_object).flatten();
+            let counts =
+                counts.map(|(kind, count)| (kind.replace('_', " "), count.as_u64().unwrap_or(0)));
+            let faults = Arrivals::deserialize(&self.json["arrivals"])
+                .unwrap_or_default()
+                .faults();
+            let errors = counts.chain(faults.map(|(kind, count)| (kind.to_owned(), count)));
+            let errors = errors
+                .filter(|(_, count)| *count > 0)
+                .map(|(kind, count)| format!(", {count} {kind}"));
             marked.name = format!("{} (FAILED{})", self.name, String::from_iter(errors));
         }
         marked
@@ -160,6 +182,21 @@ impl Saved {
     pub(crate) fn outages(&self) -> Option<Self> {
         let outages = Self::parse(self.name.clone(), &self.json["recovery"].to_string());
         outages.ok().filter(|outages| outages.count > 0)
+    }
+
+    /// The deliveries of a mixed day.
+    pub(crate) fn deliveries(&self) -> Option<Self> {
+        Self::parse(self.name.clone(), &self.json["deliveries"].to_string()).ok()
+    }
+
+    /// The times of a kind of request, in the place of the latencies of logins.
+    pub(crate) fn requests(&self, kind: Request) -> Option<Self> {
+        let mut groups = self.json["groups"].as_array()?.iter();
+        let mut group = groups
+            .find(|group| group["by"] == "command" && group["name"] == kind.name())?
+            .clone();
+        group["distribution"] = json!(points(&decoded(group["histogram"].as_str()?)?));
+        Self::parse(self.name.clone(), &group.to_string()).ok()
     }
 
     pub(crate) fn recovery(&self) -> Option<Recovery> {

@@ -7,7 +7,8 @@ use crate::error::Error;
 use crate::objective::FailIf;
 use crate::plan::{Amount, Load, Plan, Users};
 use crate::report::table::{grouped, micros};
-use crate::report::{Bottleneck, Progress, Report};
+use crate::report::{Bottleneck, Progress, Report, Tried};
+use crate::requests::Request;
 
 /// The search ends when the highest rate that held and the lowest that did not are as close as this.
 const CLOSE: f64 = 1.05;
@@ -18,7 +19,7 @@ const RATES: std::ops::RangeInclusive<f64> = 1.0..=1e8;
 /// One run of a search.
 #[derive(Clone, Debug)]
 pub struct Step {
-    /// Logins per second.
+    /// Logins per second, or mails if the plan has deliveries.
     pub rate: f64,
     /// Why the rate did not hold; empty if it did.
     pub failures: Vec<String>,
@@ -26,11 +27,43 @@ pub struct Step {
     pub report: Report,
 }
 
+impl Step {
+    /// The part of the run whose rate is searched.
+    fn paced(&self) -> &Report {
+        self.report.deliveries.as_deref().unwrap_or(&self.report)
+    }
+
+    /// What the rate is of: `login` or `mail`.
+    pub fn unit(&self) -> &'static str {
+        self.paced().plan.unit()
+    }
+
+    fn tried(&self) -> Tried {
+        let paced = self.paced();
+        Tried {
+            rate: self.rate,
+            per_second: paced.per_second,
+            latency: paced.latency,
+            notice: self
+                .report
+                .request(Request::Notice)
+                .map(|notices| notices.latency),
+            cpu_us: paced.target.as_ref().map(|target| target.cpu_us_per_lookup),
+            failures: self.failures.clone(),
+        }
+    }
+}
+
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let latency = &self.report.latency;
+        let latency = &self.paced().latency;
         let rate = grouped(self.rate.round() as u64);
-        write!(f, "{rate:>12} logins/s  p50 {:>9}", micros(latency.p50))?;
+        write!(
+            f,
+            "{rate:>12} {}s/s  p50 {:>9}",
+            self.unit(),
+            micros(latency.p50)
+        )?;
         write!(
             f,
             "  p99 {:>9}  max {:>9}  ",
@@ -75,8 +108,11 @@ impl Bounds {
     }
 }
 
-/// Runs a plan at one rate after the other, beginning with the plan's own. `each` gets every run. The answer is
-/// the run with the highest rate that held, if there is any.
+/// Runs a plan at one rate after the other, beginning with the plan's own. In a mixed day that is the rate of mails.
+/// `each` gets every run.
+///
+/// The answer is the run with the highest rate that held, or else the last one. Its report has all rates that were
+/// tried. `None`: the search was stopped in its first run.
 pub fn search(
     plan: &Plan,
     conditions: &[FailIf],
@@ -84,18 +120,25 @@ pub fn search(
     mut progress: impl FnMut(&Progress),
     mut each: impl FnMut(&Step),
 ) -> Result<Option<Step>, Error> {
-    let (Load::Open { rate }, Amount::Time(_)) = (plan.load, plan.amount) else {
-        return Err(Error::Plan {
-            setting: "search",
-            problem: "the search chooses the rate".to_owned(),
-            right: "--rate for the first run and --seconds for each, without --ramp-to, --storm and --lookups",
-        });
+    let rate = match (plan.mail.rate, plan.load, plan.amount) {
+        (Some(rate), ..) | (None, Load::Open { rate }, Amount::Time(_)) => rate,
+        _ => {
+            return Err(Error::Plan {
+                setting: "search",
+                problem: "the search chooses the rate".to_owned(),
+                right: "--rate for the first run and --seconds for each, without --ramp-to, --storm and --lookups; or a \
+                        mixed day with its first --mail-rate",
+            });
+        }
     };
-    let (mut plan, mut bounds, mut best) = (plan.clone(), Bounds::default(), None);
-    let mut next = Some(rate);
+    let (mut plan, mut bounds, mut best) = (plan.clone(), Bounds::default(), None::<Step>);
+    let (mut next, mut tried) = (Some(rate), Vec::new());
     for _ in 0..MAX_RUNS {
         let Some(rate) = next else { break };
-        plan.load = Load::Open { rate };
+        match &mut plan.mail.rate {
+            Some(mail_rate) => *mail_rate = rate,
+            None => plan.load = Load::Open { rate },
+        }
         let report = crate::run_until(&plan, stop, &mut progress)?;
         if stop.load(Ordering::Relaxed) {
             break;
@@ -109,10 +152,16 @@ pub fn search(
         each(&step);
         let held = step.failures.is_empty();
         bounds.note(rate, held);
-        if held {
+        tried.push(step.tried());
+        if held || bounds.held.is_none() {
             best = Some(step);
         }
         next = bounds.next();
+    }
+    tried.sort_by(|one, other| one.rate.total_cmp(&other.rate));
+    if let Some(best) = &mut best {
+        best.report.passed &= best.failures.is_empty();
+        best.report.search = tried;
     }
     Ok(best)
 }
@@ -134,12 +183,9 @@ fn failures(report: &Report, conditions: &[FailIf]) -> Vec<String> {
         .iter()
         .filter_map(|condition| condition.failure(report))
         .collect();
-    if !report.complete {
-        failures.push(report.ended.explained(&report.plan));
-    } else if !report.passed() {
-        failures.push(format!("{} errors", grouped(report.errors.total())));
-    }
-    if !failures.is_empty() && report.generator.bottleneck == Bottleneck::Generator {
+    failures.extend(report.failures());
+    let paced = report.deliveries.as_deref().unwrap_or(report);
+    if !failures.is_empty() && paced.generator.bottleneck == Bottleneck::Generator {
         failures.push("the GENERATOR was the bottleneck: the target may do more".to_owned());
     }
     failures

@@ -13,9 +13,10 @@ use crate::plan::Plan;
 use crate::record::{Kind, Recorder};
 use crate::refusals::Refusals;
 use crate::reply::{Reply, parse};
+use crate::requests::Requests;
 use crate::stub_auth::Answers;
 use crate::team::Team;
-use crate::workload::Login;
+use crate::workload::{Login, nanos};
 
 /// Why a login failed that may be tried again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +58,7 @@ impl Retries {
 pub(crate) struct Tally {
     pub(crate) checker: Checker,
     pub(crate) recorder: Recorder,
+    pub(crate) requests: Requests,
     /// `Some` if the run measures recovery.
     pub(crate) outages: Option<Outages>,
     /// Logins begun and not ended.
@@ -84,6 +86,7 @@ impl Tally {
             checker: Checker::new(plan, team),
             outages: Outages::new(plan),
             recorder,
+            requests: Requests::new(nanos(plan.interval)),
             outstanding: 0,
             alive: now,
             asked: None,
@@ -111,6 +114,7 @@ impl Tally {
         if let (Some(own), Some(more)) = (&mut self.outages, other.outages) {
             own.add(more);
         }
+        self.requests.add(other.requests)?;
         self.recorder.add(other.recorder)
     }
 

@@ -1,14 +1,15 @@
 //! What the threads of one run share. Each has its own connections and histograms, and every n-th login of the schedule.
 
 use std::ops::Range;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 
+use crate::delivery::ledger::Ledger;
 use crate::ended::Ended;
+use crate::interval::Interval;
 use crate::placements::Placements;
-use crate::record::Interval;
 use crate::workload::Phase;
 
 /// A thread that waits for the others looks this often, in nanoseconds.
@@ -73,6 +74,8 @@ pub(crate) struct Team {
     /// Mail sessions that are logged in.
     pub(crate) sessions: AtomicU64,
     pub(crate) has_exec_begun: AtomicBool,
+    /// `Some` if the run is a part of a mixed day.
+    pub(crate) ledger: Option<Arc<Ledger>>,
 }
 
 impl Team {
@@ -85,6 +88,7 @@ impl Team {
             placements: Placements::new(),
             sessions: AtomicU64::new(0),
             has_exec_begun: AtomicBool::new(false),
+            ledger: None,
         }
     }
 

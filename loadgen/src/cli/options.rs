@@ -7,8 +7,8 @@ use std::time::Duration;
 use clap::Args;
 use ipnet::IpNet;
 use loadgen::{
-    Accounts, Amount, Connections, Error, FailIf, Load, MAX_CONNECTIONS, Plan, Popularity, Retry,
-    Session, Share, StubConfig, Target, Users,
+    Accounts, Amount, Connections, Error, FailIf, Load, MAX_CONNECTIONS, Mail, Plan, Popularity,
+    Retry, Session, Share, StubConfig, Target, Users,
 };
 
 /// Logins per second of a search's first run.
@@ -42,20 +42,15 @@ pub(super) struct Stub {
 
 #[derive(Args)]
 pub(super) struct Run {
-    /// What to drive: a mail proxy or server as imap:HOST:PORT, imaps:, imap-starttls:, pop3:, pop3s: or
-    /// pop3-starttls:, or a director as login:PATH, userdb:PATH or authreply:PATH. Can be repeated:
-    /// several entry points of one service, such as the proxies of a ring.
+    /// What to drive: a mail proxy or server as imap:HOST:PORT, pop3:, lmtp: or submission:, each with TLS as in imaps: or
+    /// imap-starttls:. Can be repeated: several entry points of one service, such as the proxies of a ring. Sessions and
+    /// deliveries together make a mixed day. A director is login:PATH, userdb:PATH or authreply:PATH.
     #[arg(long = "target", required = true)]
     targets: Vec<Target>,
-    #[command(flatten)]
-    stub: Stub,
-    /// Connections; with --connection-per-login, how many at a time.
+    /// Connections at a time.
     #[arg(long, default_value_t = 16)]
     connections: u32,
-    /// Requests in flight on each connection [default: 32; open loop: 1024, as a limit].
-    #[arg(long)]
-    in_flight: Option<u32>,
-    /// Open loop: logins per second. Without it a login follows a reply.
+    /// Open loop: logins per second, or mails with deliveries alone. Without it each follows a reply.
     #[arg(long)]
     rate: Option<f64>,
     /// Let --rate rise or fall evenly to this within the measured time.
@@ -64,10 +59,7 @@ pub(super) struct Run {
     /// A login storm: every known user comes back once within this many seconds. 0: all at once.
     #[arg(long, value_name = "SECONDS", conflicts_with_all = ["rate", "lookups", "new_users"])]
     storm: Option<f64>,
-    /// Handshake, one request, close. Mail sessions are always so.
-    #[arg(long)]
-    connection_per_login: bool,
-    /// Known users, chosen at random [default: 100000, or all in --accounts; with --watch one for each connection].
+    /// Known users, chosen at random [default: 100000, or all in --accounts; with --watch as many as have the connections].
     #[arg(long)]
     users: Option<u32>,
     /// Choose known users by Zipf's law with this exponent, not uniformly.
@@ -105,9 +97,6 @@ pub(super) struct Run {
     /// Share of logins with a wrong password, which must be refused, 0 to 1.
     #[arg(long, default_value_t = 0.0)]
     wrong_password_share: f64,
-    /// Take any user= in replies: auth gives users other names than they log in with.
-    #[arg(long)]
-    any_reply_user: bool,
     /// Retries of a login after a temporary failure.
     #[arg(long, default_value_t = 0)]
     retries: u8,
@@ -117,8 +106,6 @@ pub(super) struct Run {
     /// The wait between tries grows no longer than this many seconds.
     #[arg(long, default_value_t = 30.0)]
     backoff_max: f64,
-    #[command(flatten)]
-    session: SessionArgs,
     /// Seed of the choice of users.
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -151,14 +138,12 @@ pub(super) struct Run {
     /// long runs.
     #[arg(long)]
     relaxed: bool,
-    /// Do not expect a host in replies: the target is a plain relay.
-    #[arg(long)]
-    no_host: bool,
     /// Keep latencies for each interval of this many seconds.
     #[arg(long, default_value_t = 1.0)]
     interval: f64,
     /// The run has failed if this holds, such as 'p99>5ms', 'rate<2000', 'lost>0' or 'pause>100ms'; with --recovery
-    /// also 'outage-p99>5s', 'hit>1000' or 'never-back>0'. Can be repeated.
+    /// also 'outage-p99>5s', 'hit>1000' or 'never-back>0'; in a mixed day 'delivery-p99>1s' or 'notice-p99>2s'.
+    /// Can be repeated.
     #[arg(long, value_name = "CONDITION")]
     pub(super) fail_if: Vec<FailIf>,
     /// Log in from this address of this machine, or from those of a network such as 10.3.0.0/24; with several, in turn.
@@ -184,22 +169,89 @@ pub(super) struct Run {
     #[cfg(feature = "pictures")]
     #[arg(long, value_name = "FILE")]
     pub(super) picture: Option<PathBuf>,
+    #[command(flatten, next_help_heading = "Session options")]
+    session: SessionArgs,
+    #[command(flatten, next_help_heading = "Delivery options")]
+    mail: MailArgs,
+    #[command(flatten, next_help_heading = "Director options")]
+    director: DirectorArgs,
+}
+
+/// What is sent to targets of LMTP and submission.
+#[derive(Args)]
+struct MailArgs {
+    /// Bytes of a mail. Several sizes are used in turn.
+    #[arg(long, value_name = "BYTES,BYTES", value_delimiter = ',', default_values_t = Mail::default().sizes)]
+    mail_size: Vec<u32>,
+    /// Recipients of each mail, all from --accounts.
+    #[arg(long, value_name = "COUNT", default_value_t = 1)]
+    recipients: u32,
+    /// A mail gets this long for its acknowledgement, and the last one as long again to appear.
+    #[arg(long, value_name = "SECONDS", default_value_t = Mail::default().timeout.as_secs_f64())]
+    mail_timeout: f64,
+    /// Mixed day: mails per second while the sessions are watched.
+    #[arg(long, value_name = "RATE")]
+    mail_rate: Option<f64>,
+    /// Mixed day: deliveries at a time.
+    #[arg(long, value_name = "COUNT", default_value_t = Mail::default().senders)]
+    senders: u32,
+    /// Mixed day: delete the mails of this run afterwards, and no others.
+    #[arg(long)]
+    delete: bool,
+}
+
+impl MailArgs {
+    fn mail(&self) -> Result<Mail, Error> {
+        Ok(Mail {
+            sizes: self.mail_size.clone(),
+            recipients: self.recipients,
+            timeout: seconds("--mail-timeout", self.mail_timeout)?,
+            rate: self.mail_rate,
+            senders: self.senders,
+            deletes: self.delete,
+        })
+    }
+}
+
+/// How a director's sockets are driven.
+#[derive(Args)]
+struct DirectorArgs {
+    /// Requests in flight on each connection [default: 32; open loop: 1024, as a limit].
+    #[arg(long)]
+    in_flight: Option<u32>,
+    /// Handshake, one request, close. Mail sessions are always so.
+    #[arg(long)]
+    connection_per_login: bool,
+    /// Take any user= in replies: auth gives users other names than they log in with.
+    #[arg(long)]
+    any_reply_user: bool,
+    /// Do not expect a host in replies: the target is a plain relay.
+    #[arg(long)]
+    no_host: bool,
+    #[command(flatten)]
+    stub: Stub,
 }
 
 /// What is done in mail sessions.
 #[derive(Args)]
 struct SessionArgs {
-    /// Mail: hold each session for this many seconds, in IMAP in IDLE.
+    /// Sessions of each user in a storm, at different targets.
+    #[arg(long, value_name = "COUNT", default_value_t = 1)]
+    devices: u32,
+    /// Only log in, and do not open INBOX: the storage stays out of the measurement.
+    #[arg(long, conflicts_with_all = ["mail_rate", "fetching"])]
+    no_mailbox: bool,
+    /// Hold each session for this many seconds, in IMAP in IDLE.
     #[arg(long, default_value_t = 0.0)]
     hold: f64,
-    /// Mail: the sessions of --storm stay. Watch them for this many seconds after the last login, and count those that
+    /// The sessions of --storm stay. Watch them for this many seconds after the last login, and count those that
     /// are lost.
     #[arg(long, value_name = "SECONDS", conflicts_with = "hold")]
     watch: Option<f64>,
-    /// Mail: run this shell command after half of --watch, such as an upgrade of the proxy.
+    /// Run this shell command after half of --watch, such as an upgrade of the proxy.
     #[arg(long, value_name = "COMMAND")]
     exec: Option<String>,
-    /// Mail: measure how long each user is without service. Watched sessions all send commands, and come back when they
+    /// Measure how long each user is without service. Watched sessions all send commands, and come back when they
     /// are lost. Users may change their backend.
     #[arg(long)]
     recovery: bool,
@@ -211,19 +263,19 @@ struct SessionArgs {
         requires = "recovery"
     )]
     slow_after: f64,
-    /// Mail: this many of the connections send NOOP while they are held.
+    /// This many of the connections send NOOP while they are held.
     #[arg(long, value_name = "COUNT", default_value_t = 0)]
     chatty: u32,
-    /// Mail: this many of the connections fetch the first message of INBOX again and again while they are held.
+    /// This many of the connections fetch the first message of INBOX again and again while they are held.
     #[arg(long, value_name = "COUNT", default_value_t = 0)]
     fetching: u32,
-    /// Mail: seconds from one command of a chatty or fetching session to its next.
+    /// Seconds from one command of a chatty or fetching session to its next.
     #[arg(long, value_name = "SECONDS", default_value_t = 1.0)]
     command_every: f64,
-    /// Mail: a client waits this many seconds at most until it is logged in, or for an answer after that.
+    /// A client waits this many seconds at most until it is logged in, or for an answer after that.
     #[arg(long, default_value_t = 60.0)]
     login_timeout: f64,
-    /// Mail: backends give their address after this text, in the reply to the login or to ID or
+    /// Backends give their address after this text, in the reply to the login or to ID or
     /// CAPA. Without it the same-user-same-backend check cannot be made.
     #[arg(long, value_name = "TEXT")]
     backend_mark: Option<String>,
@@ -242,7 +294,7 @@ struct SessionArgs {
 }
 
 impl SessionArgs {
-    fn session(&self) -> Result<Session, Error> {
+    fn session(&self, is_mail: bool) -> Result<Session, Error> {
         Ok(Session {
             hold: seconds("--hold", self.hold)?,
             login_timeout: seconds("--login-timeout", self.login_timeout)?,
@@ -250,6 +302,7 @@ impl SessionArgs {
             tls_ca: self.tls_ca.clone(),
             tls_any: self.tls_any,
             tls_name: self.tls_name.clone(),
+            opens_mailbox: is_mail && !self.no_mailbox,
             tls_resume: self.tls_resume,
             chatty: self.chatty,
             fetching: self.fetching,
@@ -314,7 +367,7 @@ impl Run {
             });
         }
         let defaults = Plan::new(first.clone());
-        let lifetime = if self.connection_per_login || defaults.is_mail() {
+        let lifetime = if self.director.connection_per_login || defaults.is_mail() {
             Connections::PerLogin
         } else {
             Connections::Kept
@@ -338,9 +391,9 @@ impl Run {
             targets: self.targets.clone(),
             sources: self.source_addresses(),
             threads: self.threads,
-            stub_auth: self.stub.clone().for_targets(&self.targets)?,
+            stub_auth: self.director.stub.clone().for_targets(&self.targets)?,
             connections: self.connections,
-            in_flight: self.in_flight.unwrap_or(in_flight),
+            in_flight: self.director.in_flight.unwrap_or(in_flight),
             load,
             lifetime,
             users: self.new_users.map_or(known, |first| Users::New { first }),
@@ -356,13 +409,15 @@ impl Run {
                 }),
             new_share: self.new_share,
             wrong_share: self.wrong_password_share,
-            any_reply_user: self.any_reply_user,
+            any_reply_user: self.director.any_reply_user,
             retry: Retry {
                 times: self.retries,
                 first: seconds("--backoff", self.backoff)?,
                 longest: seconds("--backoff-max", self.backoff_max)?,
             },
-            session: self.session.session()?,
+            session: self.session.session(defaults.is_mail())?,
+            mail: self.mail.mail()?,
+            devices: self.session.devices,
             seed: self.seed,
             amount: self.lookups.map_or(Amount::Time(time), Amount::Lookups),
             warm_up: seconds("--warm-up", self.warm_up)?,
@@ -372,7 +427,7 @@ impl Run {
             pin: self.pin,
             relaxed: self.relaxed,
             interval: seconds("--interval", self.interval)?,
-            expect_host: !self.no_host,
+            expect_host: !self.director.no_host,
         })
     }
 
@@ -394,9 +449,9 @@ impl Run {
     /// The plan of the first run of a search.
     pub(super) fn plan_of_search(&self) -> Result<Plan, Error> {
         let mut plan = self.plan()?;
-        if plan.load == Load::Closed {
+        if plan.load == Load::Closed && !plan.is_mixed_day() {
             plan.load = Load::Open { rate: FIRST_RATE };
-            if plan.lifetime == Connections::Kept && self.in_flight.is_none() {
+            if plan.lifetime == Connections::Kept && self.director.in_flight.is_none() {
                 plan.in_flight = IN_FLIGHT_OPEN;
             }
         }
@@ -414,7 +469,7 @@ impl Run {
 
     fn known(&self, accounts: Option<&Accounts>, is_mail: bool) -> Users {
         let all = match self.session.watch {
-            Some(_) => self.connections,
+            Some(_) => self.connections / self.session.devices.max(1),
             None => accounts.map_or(100_000, |list| list.len() as u32),
         };
         let needs_tickets = self.session.tls_resume && self.storm.is_some();

@@ -13,16 +13,18 @@ use mio::{Events, Poll};
 
 use crate::client::Words;
 use crate::clock::{self, CpuClock};
+use crate::delivery::senders::Senders;
 use crate::ended::Ended;
 use crate::error::Error;
 use crate::fleet::{Fleet, QUEUE_RETRY, Shared};
+use crate::interval::Interval;
 use crate::lines::READ_SIZE;
 use crate::lookups::Lookups;
 use crate::mail::Sessions;
 use crate::outcome::{Mark, Measured, Outcome};
 use crate::plan::{Amount, Connections, Load, Plan, Users};
 use crate::process::{self, Processes};
-use crate::record::{Interval, Recorder};
+use crate::record::Recorder;
 use crate::report::{Lap, Progress};
 use crate::stub_auth::Stub;
 use crate::tally::Tally;
@@ -84,8 +86,10 @@ impl<'a> Engine<'a> {
             Some(config) => Some(Stub::listen(config, poll.registry())?),
         };
         let now = clock::now();
-        let fleet: Box<dyn Fleet> = if plan.is_mail() {
+        let fleet: Box<dyn Fleet> = if plan.has_sessions() {
             Box::new(Sessions::new(plan, team, share)?)
+        } else if plan.has_deliveries() {
+            Box::new(Senders::new(plan, team, share)?)
         } else {
             Box::new(Lookups::new(plan, share))
         };
@@ -153,6 +157,8 @@ impl<'a> Engine<'a> {
             end.map(|end| (end, all))
         });
         let marks = self.begin.zip(until).zip(end);
+        let sessions = self.fleet.into_session_log(&mut self.shared.tally, now);
+        self.shared.tally.requests.end(now);
         Ok(Outcome {
             new_users: self.shared.workload.users_begun(),
             measured: marks.map(|((begin, (until, in_time)), end)| Measured {
@@ -162,7 +168,7 @@ impl<'a> Engine<'a> {
                 end,
             }),
             watch_end: self.watch_end,
-            sessions: self.fleet.into_session_log(&mut self.shared.tally, now),
+            sessions,
             tally: self.shared.tally,
             process: self.process,
             ended,
@@ -423,9 +429,11 @@ impl<'a> Engine<'a> {
                 count,
                 preload: true,
             } => {
-                self.shared
-                    .workload
-                    .enter(Phase::Preload, now, u64::from(count));
+                self.shared.workload.enter(
+                    Phase::Preload,
+                    now,
+                    u64::from(count * self.shared.plan.devices),
+                );
                 self.proceed_all(now)
             }
             _ => self.after_preload(),
@@ -465,6 +473,7 @@ impl<'a> Engine<'a> {
         };
         let budget = budget.unwrap_or(u64::MAX);
         self.shared.tally.recorder.begin(now);
+        self.shared.tally.requests.begin(now);
         self.shared.workload.enter(Phase::Measure, now, budget);
         self.proceed_all(now)
     }
@@ -528,6 +537,7 @@ impl<'a> Engine<'a> {
         }
         Progress {
             phase,
+            unit: self.shared.plan.unit(),
             done,
             replies,
             errors: self.team.total(|thread| thread.errors),

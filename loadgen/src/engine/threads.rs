@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicBool;
 use std::thread;
 
 use super::Engine;
+use crate::delivery::ledger::Ledger;
 use crate::ended::Ended;
 use crate::error::Error;
 use crate::outcome::Outcome;
@@ -13,14 +14,17 @@ use crate::plan::Plan;
 use crate::report::Progress;
 use crate::team::{Share, Team};
 
-/// Executes a plan. The calling thread is the first of its threads.
+/// Executes a plan that has either sessions, deliveries or lookups. The calling thread is the first of its threads.
 pub(crate) fn run(
     plan: &Plan,
+    ledger: Option<&Arc<Ledger>>,
     stop: &AtomicBool,
     progress: &mut dyn FnMut(&Progress),
 ) -> Result<Outcome, Error> {
     let threads = plan.threads;
-    let team = &Arc::new(Team::new(threads));
+    let mut team = Team::new(threads);
+    team.ledger = ledger.cloned();
+    let team = &Arc::new(team);
     if threads == 1 {
         plan.pin.map(pin_this_thread).transpose()?;
         return Engine::new(plan, team, Share::WHOLE)?.run(stop, progress);

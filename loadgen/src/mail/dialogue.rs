@@ -3,6 +3,8 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 
+use crate::clock;
+use crate::delivery::inbox::{InboxEvent, InboxReader};
 use crate::plan::{MailProtocol, Security};
 
 /// What a session does while it is held.
@@ -26,6 +28,14 @@ pub(crate) enum Step {
     Entered,
     /// The login failed.
     Refused { temporary: bool },
+    /// The command that opens INBOX was sent, after others that followed the login.
+    Opening,
+    /// INBOX is open.
+    Opened,
+    /// The server has announced a mail this many nanoseconds after its delivery began.
+    Noticed(u64),
+    /// The server has refused to open or to read INBOX.
+    CommandRefused { was_settled: bool },
     /// The session is at rest; which backend it is on is known, if it will ever be.
     Settled,
     /// The answer to a command is whole.
@@ -49,6 +59,8 @@ enum State {
     Idle,
     /// `EXAMINE` was sent.
     Examine,
+    /// The reader of INBOX has the word.
+    Reading,
     Rest {
         idling: bool,
     },
@@ -70,6 +82,7 @@ pub(crate) struct Script<'a> {
     pub(crate) mark: Option<&'a [u8]>,
     /// `None`: the session ends as soon as it rests.
     pub(crate) hold: Option<Activity>,
+    pub(crate) opens_mailbox: bool,
     pub(crate) user: &'a [u8],
     pub(crate) password: &'a [u8],
 }
@@ -79,15 +92,18 @@ pub(crate) struct Dialogue {
     state: State,
     /// Bytes of a literal that are still to come.
     literal: usize,
+    reader: Option<Box<InboxReader>>,
     /// The backend, once it said who it is.
     pub(crate) backend: Option<Vec<u8>>,
 }
 
 impl Dialogue {
-    pub(crate) fn new() -> Self {
+    /// With a `reader` an IMAP session looks for the mails of a mixed day.
+    pub(crate) fn new(reader: Option<InboxReader>) -> Self {
         Self {
             state: State::Greeting,
             literal: 0,
+            reader: reader.map(Box::new),
             backend: None,
         }
     }
@@ -105,11 +121,19 @@ impl Dialogue {
         self.log_in(script, out);
     }
 
-    /// How many of the next `available` bytes belong to a literal, and so to no line.
-    pub(crate) fn skip_literal(&mut self, available: usize) -> usize {
-        let skipped = self.literal.min(available);
+    /// How many of these bytes belong to a literal, and so to no line.
+    pub(crate) fn skip_literal(&mut self, bytes: &[u8]) -> usize {
+        let skipped = self.literal.min(bytes.len());
         self.literal -= skipped;
+        if let Some(reader) = &mut self.reader {
+            reader.literal(&bytes[..skipped]);
+        }
         skipped
+    }
+
+    /// The session has ended without a goodbye.
+    pub(crate) fn lose(&mut self) {
+        self.reader.iter_mut().for_each(|reader| reader.lose());
     }
 
     /// Sends the command of a session that rests. It changes no mailbox, but for the flag that POP3 servers may set.
@@ -131,7 +155,11 @@ impl Dialogue {
 
     /// Ends a session that rests, or that was refused.
     pub(crate) fn leave(&mut self, protocol: MailProtocol, out: &mut Vec<u8>) {
-        if self.state == (State::Rest { idling: true }) {
+        let is_reader_idling = self
+            .reader
+            .as_ref()
+            .is_some_and(|reader| reader.is_idling());
+        if self.state == (State::Rest { idling: true }) || is_reader_idling {
             out.extend_from_slice(b"DONE\r\n");
         }
         self.state = State::Leave;
@@ -155,7 +183,7 @@ impl Dialogue {
             }
             State::Greeting if line.starts_with(b"* BYE") => Step::Refused { temporary: true },
             State::StartTls if line.starts_with(b"t OK") => Step::StartTls,
-            State::Login if line.starts_with(b"+") => {
+            State::Login if line == b"+" || line.starts_with(b"+ ") => {
                 let plain = [b"\0", script.user, b"\0", script.password].concat();
                 out.extend_from_slice(BASE64_STANDARD.encode(plain).as_bytes());
                 out.extend_from_slice(b"\r\n");
@@ -188,16 +216,19 @@ impl Dialogue {
                 self.state = State::Rest { idling: false };
                 Step::Settled
             }
-            // If it has failed, so will each FETCH.
             State::Examine if line.starts_with(b"e ") => {
-                self.state = State::Rest { idling: false };
-                Step::Settled
+                self.idle(script, out);
+                match line.starts_with(b"e OK") {
+                    true => Step::Opened,
+                    false => Step::CommandRefused { was_settled: false },
+                }
             }
-            State::Rest { .. } | State::Idle | State::Examine | State::Asked
+            State::Rest { .. } | State::Idle | State::Examine | State::Reading | State::Asked
                 if line.starts_with(b"* BYE") =>
             {
                 Step::Over
             }
+            State::Reading => self.read(line, out),
             State::Asked if line.starts_with(b"c ") => self.answered(line.starts_with(b"c OK")),
             State::Asked => {
                 self.literal = literal(line).unwrap_or(0);
@@ -207,6 +238,19 @@ impl Dialogue {
             State::Leave => Step::Wait,
             _ if untagged => Step::Wait,
             _ => Step::Nonsense,
+        }
+    }
+
+    fn read(&mut self, line: &[u8], out: &mut Vec<u8>) -> Step {
+        let (was_settled, literal) = (self.is_settled(), literal(line));
+        self.literal = literal.unwrap_or(0);
+        let reader = self.reader.as_mut();
+        match reader.and_then(|reader| reader.line(line, literal.is_some(), clock::now(), out)) {
+            None => Step::Wait,
+            Some(InboxEvent::Opened) => Step::Opened,
+            Some(InboxEvent::Settled) => Step::Settled,
+            Some(InboxEvent::Noticed(took)) => Step::Noticed(took),
+            Some(InboxEvent::Refused) => Step::CommandRefused { was_settled },
         }
     }
 
@@ -297,19 +341,28 @@ impl Dialogue {
         }
     }
 
+    /// Opens INBOX, where the session needs it, on its way to rest.
     fn rest(&mut self, script: &Script<'_>, out: &mut Vec<u8>) -> Step {
-        let (state, command) = match (script.protocol, script.hold) {
-            (MailProtocol::Imap, Some(Activity::Idle)) => (State::Idle, "d IDLE\r\n"),
-            (MailProtocol::Imap, Some(Activity::Fetching)) => {
-                (State::Examine, "e EXAMINE INBOX\r\n")
+        let needs_mailbox = script.opens_mailbox || script.hold == Some(Activity::Fetching);
+        let (state, command) = match &self.reader {
+            Some(reader) => (State::Reading, reader.open()),
+            None if script.protocol == MailProtocol::Imap && needs_mailbox => {
+                (State::Examine, &b"e EXAMINE INBOX\r\n"[..])
             }
-            _ => {
-                self.state = State::Rest { idling: false };
-                return Step::Settled;
-            }
+            None => return self.idle(script, out),
         };
         self.state = state;
-        out.extend_from_slice(command.as_bytes());
+        out.extend_from_slice(command);
+        Step::Opening
+    }
+
+    fn idle(&mut self, script: &Script<'_>, out: &mut Vec<u8>) -> Step {
+        if (script.protocol, script.hold) != (MailProtocol::Imap, Some(Activity::Idle)) {
+            self.state = State::Rest { idling: false };
+            return Step::Settled;
+        }
+        self.state = State::Idle;
+        out.extend_from_slice(b"d IDLE\r\n");
         Step::Wait
     }
 
@@ -317,6 +370,10 @@ impl Dialogue {
     pub(crate) fn is_settled(&self) -> bool {
         use State::{Asked, Leave, Message, Rest, Retrieve};
         matches!(self.state, Rest { .. } | Asked | Retrieve | Message | Leave)
+            || self
+                .reader
+                .as_ref()
+                .is_some_and(|reader| reader.is_settled())
     }
 
     /// Looks for the backend's address.
@@ -370,6 +427,7 @@ mod tests {
         security: Security::StartTls,
         mark: Some(b"at="),
         hold: Some(Activity::Idle),
+        opens_mailbox: false,
         user: b"a\"b",
         password: b"p w\\",
     };
@@ -397,7 +455,7 @@ mod tests {
             password: "ü".as_bytes(),
             ..IMAP
         };
-        let mut dialogue = Dialogue::new();
+        let mut dialogue = Dialogue::new(None);
         expect(
             &mut dialogue,
             &script,
@@ -410,7 +468,7 @@ mod tests {
 
     #[test]
     fn an_imap_session() {
-        let mut dialogue = Dialogue::new();
+        let mut dialogue = Dialogue::new(None);
         let mut expect = |line, step, out| expect(&mut dialogue, &IMAP, line, step, out);
         expect(
             "* OK [CAPABILITY IMAP4rev1] hi",
@@ -449,7 +507,7 @@ mod tests {
             security: Security::Plain,
             ..IMAP
         };
-        let mut dialogue = Dialogue::new();
+        let mut dialogue = Dialogue::new(None);
         let mut expect = |line, step, out| expect(&mut dialogue, &script, line, step, out);
         expect("+OK hi", Step::Wait, "USER a\"b\r\n");
         expect("+OK", Step::Wait, "PASS p w\\\r\n");
@@ -482,7 +540,7 @@ mod tests {
             ("a BAD what", Step::Nonsense),
             ("+OK", Step::Nonsense),
         ] {
-            let mut dialogue = Dialogue::new();
+            let mut dialogue = Dialogue::new(None);
             say(&mut dialogue, &script, "* OK hi");
             expect(&mut dialogue, &script, line, step, "");
         }
@@ -491,7 +549,7 @@ mod tests {
             ("-ERR [SYS/TEMP] later", refused(true)),
             ("* OK", Step::Nonsense),
         ] {
-            let mut dialogue = Dialogue::new();
+            let mut dialogue = Dialogue::new(None);
             say(&mut dialogue, &pop3, "+OK hi");
             say(&mut dialogue, &pop3, "+OK");
             expect(&mut dialogue, &pop3, line, step, "");
@@ -501,7 +559,7 @@ mod tests {
             security: Security::StartTls,
             ..script
         };
-        let mut dialogue = Dialogue::new();
+        let mut dialogue = Dialogue::new(None);
         say(&mut dialogue, &starttls, "* OK hi");
         expect(&mut dialogue, &starttls, "t NO", Step::Nonsense, "");
     }

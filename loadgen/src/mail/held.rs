@@ -85,11 +85,11 @@ impl Sessions {
                 self.look_at(index, next);
             }
         }
-        self.serve(shared, index)
+        self.serve(shared, index, false)
     }
 
     /// The answer to a command is whole.
-    pub(super) fn answered(&mut self, index: usize, is_good: bool) {
+    pub(super) fn answered(&mut self, tally: &mut Tally, index: usize, is_good: bool) {
         let client = &mut self.clients[index];
         let Some(asked) = client.asked.take() else {
             return;
@@ -97,7 +97,8 @@ impl Sessions {
         let PendingCommand { sent, heard, .. } = asked;
         self.log.paused(asked.longest_pause, sent, heard);
         if is_good {
-            self.log.answered(client.activity, &asked);
+            self.log
+                .answered(client.activity, &asked, &mut tally.requests);
         } else {
             self.log.refused();
         }
@@ -107,11 +108,12 @@ impl Sessions {
     }
 
     /// Notes what a command has waited so far, because no answer will count any more.
-    pub(super) fn unanswered(&mut self, index: usize, now: u64) {
+    pub(super) fn unanswered(&mut self, tally: &mut Tally, index: usize, now: u64) {
         if let Some(mut asked) = self.clients[index].asked {
             asked.hear(0, now);
             self.log.paused(asked.longest_pause, asked.sent, now);
-            self.log.unanswered(self.clients[index].activity, &asked);
+            self.log
+                .unanswered(self.clients[index].activity, &asked, &mut tally.requests);
         }
     }
 
@@ -120,7 +122,7 @@ impl Sessions {
         self.end_outages(tally, now);
         for index in 0..self.clients.len() {
             self.clients[index].end_phase(&mut self.log, now);
-            self.unanswered(index, now);
+            self.unanswered(tally, index, now);
         }
         self.log.end(now);
     }

@@ -14,6 +14,7 @@ use crate::plan::Plan;
 use crate::record::Recorder;
 use crate::report::export::points;
 use crate::report::{Exec, Handshakes, Held, Pauses, SessionFigures};
+use crate::requests::{Request, Requests};
 use crate::team::Team;
 use crate::workload::nanos;
 
@@ -36,13 +37,11 @@ pub(crate) struct SessionLog {
     /// The longest pause of each command.
     pauses: Recorder,
     by_handshake: Groups,
-    by_command: Groups,
     by_phase: Groups,
 }
 
 impl SessionLog {
     pub(super) fn new(plan: &Plan, team: &Arc<Team>) -> Result<Self, Error> {
-        let groups = |by, names: [&str; 2]| Groups::new(by, names.map(str::to_owned).into());
         Ok(Self {
             figures: SessionFigures::default(),
             team: Arc::clone(team),
@@ -56,8 +55,7 @@ impl SessionLog {
             // Sessions that are not held have no number to speak of.
             next_sample: if plan.session.holds() { 0 } else { u64::MAX },
             pauses: Recorder::new(plan)?,
-            by_handshake: groups("handshake", ["full", "resumed"]),
-            by_command: groups("command", ["NOOP", "fetch"]),
+            by_handshake: Groups::new("handshake", ["full", "resumed"].map(str::to_owned).into()),
             by_phase: Groups::new("phase", LoginPhase::NAMES.map(str::to_owned).into()),
         })
     }
@@ -125,9 +123,14 @@ impl SessionLog {
     }
 
     /// A command has its whole answer.
-    pub(super) fn answered(&mut self, activity: Activity, command: &PendingCommand) {
+    pub(super) fn answered(
+        &mut self,
+        activity: Activity,
+        command: &PendingCommand,
+        requests: &mut Requests,
+    ) {
         if self.counts(command.sent) {
-            self.record_command(activity, command);
+            self.record_command(activity, command, requests);
             if activity == Activity::Fetching {
                 self.figures.fetches += 1;
                 self.figures.fetched_bytes += command.bytes;
@@ -136,21 +139,36 @@ impl SessionLog {
     }
 
     /// A command will get no answer that counts. If it is stalled, it is recorded with the time that it has waited.
-    pub(super) fn unanswered(&mut self, activity: Activity, command: &PendingCommand) {
+    pub(super) fn unanswered(
+        &mut self,
+        activity: Activity,
+        command: &PendingCommand,
+        requests: &mut Requests,
+    ) {
         if self.counts(command.sent) && command.longest_pause >= self.command_every {
-            self.record_command(activity, command);
+            self.record_command(activity, command, requests);
         }
     }
 
     /// A session sends one command at a time. So the commands that fell due while this one was stalled are recorded too,
     /// each with the time that it would have waited (coordinated omission).
-    fn record_command(&mut self, activity: Activity, command: &PendingCommand) {
-        let group = usize::from(activity == Activity::Fetching);
+    fn record_command(
+        &self,
+        activity: Activity,
+        command: &PendingCommand,
+        requests: &mut Requests,
+    ) {
+        let request = if activity == Activity::Fetching {
+            Request::Fetch
+        } else {
+            Request::Noop
+        };
         let took = command.heard.saturating_sub(command.sent);
         for later in 0..=command.longest_pause / self.command_every {
-            self.by_command.record(
-                group,
-                took.saturating_sub(later * self.command_every).max(1),
+            requests.record(
+                request,
+                took.saturating_sub(later * self.command_every),
+                command.heard,
             );
         }
     }
@@ -204,11 +222,10 @@ impl SessionLog {
         self.longest_since_exec = self.longest_since_exec.max(other.longest_since_exec);
         self.pauses.add(other.pauses)?;
         self.by_handshake.add(other.by_handshake)?;
-        self.by_command.add(other.by_command)?;
         self.by_phase.add(other.by_phase)
     }
 
-    /// The figures, and latencies by handshake, by command and by phase.
+    /// The figures, and latencies by handshake and by phase.
     pub(crate) fn found(&self) -> Result<(SessionFigures, Vec<Group>), Error> {
         let mut figures = self.figures.clone();
         let before = self.longest_before_exec as f64 / 1000.0;
@@ -231,11 +248,7 @@ impl SessionLog {
                 histogram: encoded(all)?,
             });
         }
-        let groups = [
-            self.by_handshake.found()?,
-            self.by_command.found()?,
-            self.by_phase.found()?,
-        ];
+        let groups = [self.by_handshake.found()?, self.by_phase.found()?];
         Ok((figures, groups.concat()))
     }
 }

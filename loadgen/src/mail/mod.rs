@@ -13,10 +13,10 @@ mod dialogue;
 mod held;
 mod log;
 mod phases;
-mod place;
+pub(crate) mod place;
 mod recovery;
 mod tickets;
-mod transport;
+pub(crate) mod transport;
 mod watch;
 
 use std::cmp::Reverse;
@@ -28,10 +28,13 @@ use mio::Token;
 use mio::event::Event;
 
 use crate::clock;
+use crate::delivery::inbox::{InboxReader, Purpose};
+use crate::delivery::ledger::Ledger;
 use crate::ending::Ending;
 use crate::error::Error;
 use crate::fleet::{Fleet, Shared};
-use crate::plan::{Load, MailTarget, Plan, Security};
+use crate::plan::{Load, MailProtocol, MailTarget, Plan, Security};
+use crate::requests::Request;
 use crate::tally::{Failure, Tally};
 use crate::team::{Share, Team};
 use crate::workload::{Login, Phase, nanos};
@@ -41,7 +44,7 @@ pub(crate) use log::SessionLog;
 use phases::LoginPhase;
 use place::{Place, never, places};
 use tickets::Tickets;
-use transport::{INBOX_MAX, Received, Transport};
+use transport::{INBOX_MAX, Received, Transport, targets_fault};
 use watch::Watch;
 
 /// A server gets this long to close a session that said goodbye.
@@ -105,6 +108,9 @@ pub(crate) struct Sessions {
     has_commands: bool,
     tickets: Arc<Tickets>,
     watch: Option<Watch>,
+    /// `Some` in the runs of a mixed day.
+    ledger: Option<Arc<Ledger>>,
+    is_ready_for_mail: bool,
     log: SessionLog,
     drained: bool,
     password: Vec<u8>,
@@ -116,14 +122,14 @@ impl Sessions {
         let first_number = numbers.start as usize;
         let count = numbers.len();
         let tickets = Arc::new(Tickets::new(count));
-        let places = places(plan, &tickets)?;
+        let places = places(plan, plan.session_targets(), Some(&tickets))?;
         let watch = Watch::new(&plan.session, share)?;
         let client = |(index, activity)| Client {
             state: State::Idle,
             target: index % places.len(),
             due: 0,
             transport: None,
-            dialogue: Dialogue::new(),
+            dialogue: Dialogue::new(None),
             inbox: Vec::new(),
             outbox: Vec::new(),
             login: None,
@@ -157,6 +163,8 @@ impl Sessions {
             has_commands: plan.session.is_busy(),
             tickets,
             watch,
+            ledger: team.ledger.clone(),
+            is_ready_for_mail: false,
             log: SessionLog::new(plan, team)?,
             drained: false,
             password: Vec::new(),
@@ -192,8 +200,16 @@ impl Sessions {
         if login.is_reconnect && login.tried > 0 {
             client.target = (client.target + 1) % self.places.len();
         }
+        if shared.plan.devices > 1 {
+            client.target = (login.user as usize + usize::from(login.device)) % self.places.len();
+        }
         client.login = Some(login);
-        client.dialogue = Dialogue::new();
+        let is_imap = self.places[client.target].mail.protocol == MailProtocol::Imap;
+        let ledger = self.ledger.clone().filter(|_| is_imap);
+        let reading = ledger.zip(purpose(client.activity, shared));
+        client.dialogue = Dialogue::new(
+            reading.map(|(ledger, purpose)| InboxReader::new(ledger, login.user, purpose)),
+        );
         client.inbox.clear();
         client.outbox.clear();
         client.state = State::Connecting;
@@ -208,24 +224,25 @@ impl Sessions {
         match Transport::connect(address, from, shared.poll.registry(), Token(index)) {
             Ok(transport) => client.transport = Some(transport),
             Err(error) => {
-                // Descriptors or local ports ran out: that is no fault of the target's.
-                if matches!(
-                    error.raw_os_error(),
-                    Some(libc::EMFILE | libc::EADDRNOTAVAIL)
-                ) {
-                    let what = "the generator has no descriptor or local port left \
-                                (ulimit -n, net.ipv4.ip_local_port_range)";
-                    return Err(Error::kernel(what)(error));
-                }
-                return self.failed(shared, index, Failure::NotConnected, Some(error));
+                return self.failed(
+                    shared,
+                    index,
+                    Failure::NotConnected,
+                    Some(targets_fault(error)?),
+                );
             }
         }
         self.look_at(index, now + self.login_timeout);
         Ok(())
     }
 
-    /// What came on a connection, up to its end.
-    fn serve(&mut self, shared: &mut Shared<'_>, index: usize) -> Result<(), Error> {
+    /// What came on a connection, up to its end. `is_closed`: an event has announced that end.
+    fn serve(
+        &mut self,
+        shared: &mut Shared<'_>,
+        index: usize,
+        is_closed: bool,
+    ) -> Result<(), Error> {
         let client = &mut self.clients[index];
         let Some(transport) = &mut client.transport else {
             return Ok(()); // an event of a connection closed since
@@ -240,25 +257,30 @@ impl Sessions {
             }
             let place = &self.places[client.target];
             client.complete(LoginPhase::Connect, place.mail.security, &mut self.log);
-            if let (Security::Tls, Some((config, name))) = (place.mail.security, &place.tls)
+            if place.mail.security == Security::Tls
                 && let Some(transport) = &mut client.transport
-                && let Err(error) = transport.secure(config, name)
+                && let Err(error) = place.secure(transport)
             {
                 return self.failed(shared, index, Failure::NotConnected, Some(error));
             }
         }
-        while self.receive(shared, index)? {}
+        while self.receive(shared, index, is_closed)? {}
         Ok(())
     }
 
     /// Takes a portion of what came, and answers. True: there may be more.
-    fn receive(&mut self, shared: &mut Shared<'_>, index: usize) -> Result<bool, Error> {
+    fn receive(
+        &mut self,
+        shared: &mut Shared<'_>,
+        index: usize,
+        is_closed: bool,
+    ) -> Result<bool, Error> {
         let client = &mut self.clients[index];
         let Some(transport) = &mut client.transport else {
             return Ok(false);
         };
         let before = client.inbox.len();
-        let read = transport.read(&mut shared.scratch, &mut client.inbox);
+        let read = transport.read(is_closed, &mut shared.scratch, &mut client.inbox);
         let bytes = client.inbox.len() - before;
         // In a storm a server may greet all clients before it completes one login. That is no silence.
         if shared.tally.recorder.replies == 0
@@ -311,7 +333,7 @@ impl Sessions {
         let mut taken = 0;
         loop {
             let client = &mut self.clients[index];
-            taken += client.dialogue.skip_literal(client.inbox.len() - taken);
+            taken += client.dialogue.skip_literal(&client.inbox[taken..]);
             let Some(length) = memchr::memchr(b'\n', &client.inbox[taken..]) else {
                 break;
             };
@@ -331,6 +353,24 @@ impl Sessions {
                     }
                 }
                 Step::Entered => self.entered(shared, index),
+                Step::Opening => self.clients[index].phase_began = clock::now(),
+                Step::Opened => self.opened(shared, index),
+                Step::Noticed(took) => {
+                    shared
+                        .tally
+                        .requests
+                        .record(Request::Notice, took, clock::now())
+                }
+                Step::CommandRefused { was_settled } => {
+                    shared
+                        .tally
+                        .refusals
+                        .note(&self.clients[index].inbox[begin..end]);
+                    self.log.refused();
+                    if !was_settled && self.clients[index].dialogue.is_settled() {
+                        self.settled(shared, index);
+                    }
+                }
                 Step::Settled => self.settled(shared, index),
                 Step::Refused { temporary } => {
                     let client = &self.clients[index];
@@ -339,7 +379,15 @@ impl Sessions {
                     }
                     self.refused(shared, index, temporary);
                 }
-                Step::Answered { is_good } => self.answered(index, is_good),
+                Step::Answered { is_good } => {
+                    if !is_good {
+                        shared
+                            .tally
+                            .refusals
+                            .note(&self.clients[index].inbox[begin..end]);
+                    }
+                    self.answered(&mut shared.tally, index, is_good);
+                }
                 Step::Over if self.clients[index].state != State::Leaving => return Ok(true),
                 Step::Over => self.clients[index].awaits_goodbye = false,
                 Step::Nonsense => {
@@ -374,10 +422,12 @@ impl Sessions {
     fn start_tls(&mut self, shared: &mut Shared<'_>, index: usize) -> io::Result<()> {
         let client = &mut self.clients[index];
         let place = &self.places[client.target];
-        let (Some(transport), Some((config, name))) = (&mut client.transport, &place.tls) else {
-            return Err(io::ErrorKind::NotConnected.into());
-        };
-        transport.secure(config, name)?;
+        place.secure(
+            client
+                .transport
+                .as_mut()
+                .ok_or(io::ErrorKind::NotConnected)?,
+        )?;
         let hold = holds(self.hold, shared).then_some(client.activity);
         let hold = (self.mark.as_deref(), hold);
         let script = script(&place.mail, client.login, hold, &mut self.password, shared);
@@ -404,6 +454,23 @@ impl Sessions {
             if login.wrong {
                 shared.tally.checker.errors.wrong_password_taken += 1;
             }
+        }
+        if client.dialogue.is_settled() {
+            self.settled(shared, index);
+        }
+    }
+
+    /// The session has opened its mailbox.
+    fn opened(&mut self, shared: &mut Shared<'_>, index: usize) {
+        let (client, now) = (&self.clients[index], clock::now());
+        if client
+            .login
+            .is_some_and(|login| shared.tally.recorder.counts(&login))
+        {
+            shared
+                .tally
+                .requests
+                .record(Request::Examine, now - client.phase_began, now);
         }
         if client.dialogue.is_settled() {
             self.settled(shared, index);
@@ -502,7 +569,8 @@ impl Sessions {
             }
             State::Entered => {
                 self.reconnect(shared, index, now);
-                self.unanswered(index, now);
+                self.unanswered(&mut shared.tally, index, now);
+                self.clients[index].dialogue.lose();
                 self.log.left();
                 self.log.lost();
                 shared.tally.idle_failed(failure);
@@ -521,6 +589,19 @@ impl Sessions {
         self.free.push_back(index);
         // Not `hand_out`: a target that refuses connections would be called without end from here.
         Ok(())
+    }
+
+    /// Tells the senders of a mixed day, once, that no session is still opening its mailbox.
+    fn invite_mail(&mut self) {
+        let is_opening =
+            |client: &Client| client.state == State::Entered && !client.dialogue.is_settled();
+        if let Some(ledger) = &self.ledger
+            && !self.is_ready_for_mail
+            && !self.clients.iter().any(is_opening)
+        {
+            self.is_ready_for_mail = true;
+            ledger.add_ready_thread();
+        }
     }
 
     /// Looks at the connections whose time has come.
@@ -551,6 +632,16 @@ fn holds(hold: u64, shared: &Shared<'_>) -> bool {
     hold > 0 && shared.workload.phase != Phase::Preload
 }
 
+/// Why an IMAP session of a mixed day reads its INBOX, if it does.
+fn purpose(activity: Activity, shared: &Shared<'_>) -> Option<Purpose> {
+    match (shared.plan.session.watch, shared.plan.mail.deletes) {
+        _ if shared.workload.phase == Phase::Preload => None,
+        (Some(_), _) => (activity == Activity::Idle).then_some(Purpose::Watch),
+        (None, false) => Some(Purpose::Check),
+        (None, true) => Some(Purpose::CheckAndDelete),
+    }
+}
+
 /// What is said in the session of a login.
 fn script<'a>(
     mail: &MailTarget,
@@ -567,6 +658,7 @@ fn script<'a>(
         security: mail.security,
         mark,
         hold,
+        opens_mailbox: shared.plan.session.opens_mailbox && shared.workload.phase != Phase::Preload,
         user: shared.words.names.of(user),
         password,
     }
@@ -580,7 +672,7 @@ impl Fleet for Sessions {
 
     fn ready(&mut self, shared: &mut Shared<'_>, event: &Event) -> Result<(), Error> {
         let Token(index) = event.token();
-        self.serve(shared, index)
+        self.serve(shared, index, event.is_read_closed())
     }
 
     fn arrivals(&mut self, shared: &mut Shared<'_>, now: u64) -> Result<(), Error> {
@@ -606,7 +698,11 @@ impl Fleet for Sessions {
 
     fn tick(&mut self, shared: &mut Shared<'_>, now: u64) -> Result<(), Error> {
         match (shared.workload.phase, &mut self.watch) {
-            (Phase::Watch, Some(watch)) => watch.tick(&mut self.log, now)?,
+            (Phase::Watch, Some(watch)) => {
+                let is_mail_over = self.ledger.as_ref().map(|ledger| ledger.is_closed());
+                watch.tick(&mut self.log, is_mail_over, now)?;
+                self.invite_mail();
+            }
             (Phase::Drain, _) if !self.drained => self.drain(shared, now)?,
             _ => {}
         }

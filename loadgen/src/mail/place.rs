@@ -1,4 +1,4 @@
-//! The targets of mail sessions: their addresses, their TLS, and what to say if one does not answer at all.
+//! The targets of sessions and deliveries: their addresses, their TLS, and what to say if one does not answer at all.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
@@ -8,41 +8,53 @@ use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 
 use super::tickets::Tickets;
-use super::transport::tls_config;
+use super::transport::{Transport, tls_config};
 use crate::error::Error;
-use crate::plan::{MailTarget, Plan, Security, Target};
+use crate::plan::{MailProtocol, MailTarget, Plan, Security, Target};
 use crate::tally::Failure;
 
 /// One of the plan's targets, resolved.
-pub(super) struct Place {
-    pub(super) mail: MailTarget,
-    pub(super) address: SocketAddr,
+pub(crate) struct Place<P = MailProtocol> {
+    pub(crate) mail: MailTarget<P>,
+    pub(crate) address: SocketAddr,
     /// The TLS configuration and the server name, for a target with TLS.
-    pub(super) tls: Option<(Arc<ClientConfig>, ServerName<'static>)>,
+    tls: Option<(Arc<ClientConfig>, ServerName<'static>)>,
 }
 
-/// All targets. They share one TLS configuration: rustls resumes only with the one that got the ticket.
-pub(super) fn places(plan: &Plan, tickets: &Arc<Tickets>) -> Result<Vec<Place>, Error> {
+impl<P> Place<P> {
+    /// Begins TLS on a connection to it.
+    pub(crate) fn secure(&self, transport: &mut Transport) -> io::Result<()> {
+        let (config, name) = self.tls.as_ref().ok_or(io::ErrorKind::Unsupported)?;
+        transport.secure(config, name)
+    }
+}
+
+/// Resolves targets. They share one TLS configuration: rustls resumes only with the one that got the ticket.
+pub(crate) fn places<'a, P: Clone + 'a>(
+    plan: &Plan,
+    targets: impl Iterator<Item = &'a MailTarget<P>>,
+    tickets: Option<&Arc<Tickets>>,
+) -> Result<Vec<Place<P>>, Error> {
     let config = plan.has_tls().then(|| tls_config(&plan.session, tickets));
     let config = config.transpose()?;
-    let targets = plan.targets.iter();
     let places = targets.map(|target| place(plan, target, config.as_ref()));
     let places = places.collect::<Result<Vec<_>, _>>()?;
     check_sources(&plan.sources, &places)?;
     Ok(places)
 }
 
-fn place(plan: &Plan, target: &Target, config: Option<&Arc<ClientConfig>>) -> Result<Place, Error> {
+fn place<P: Clone>(
+    plan: &Plan,
+    mail: &MailTarget<P>,
+    config: Option<&Arc<ClientConfig>>,
+) -> Result<Place<P>, Error> {
     let wrong = |problem| Error::Plan {
         setting: "--target",
         problem,
         right: "a host that can be found, and a name that can be in a certificate",
     };
-    let Target::Mail(mail) = target else {
-        return Err(wrong(format!("{} is not a mail target", target.kind())));
-    };
     let found = (mail.host.as_str(), mail.port).to_socket_addrs();
-    let found = found.map_err(|error| wrong(format!("{}: {error}", target.address())))?;
+    let found = found.map_err(|error| wrong(format!("{}: {error}", mail.address())))?;
     let address = found.into_iter().next();
     let address = address.ok_or_else(|| wrong(format!("{} has no address", mail.host)))?;
     let tls = if mail.security == Security::Plain {
@@ -61,9 +73,9 @@ fn place(plan: &Plan, target: &Target, config: Option<&Arc<ClientConfig>>) -> Re
 }
 
 /// Whether sessions can come from these addresses.
-fn check_sources(sources: &[IpAddr], places: &[Place]) -> Result<(), Error> {
+fn check_sources<P>(sources: &[IpAddr], places: &[Place<P>]) -> Result<(), Error> {
     for source in sources {
-        let other = |place: &&Place| place.address.is_ipv4() != source.is_ipv4();
+        let other = |place: &&Place<P>| place.address.is_ipv4() != source.is_ipv4();
         let problem = match places.iter().find(other) {
             Some(place) => format!("{source} cannot reach {}", place.address),
             None => match UdpSocket::bind((*source, 0)) {
@@ -80,13 +92,16 @@ fn check_sources(sources: &[IpAddr], places: &[Place]) -> Result<(), Error> {
     Ok(())
 }
 
-/// The first login failed: there is no use in going on.
-pub(super) fn never(target: &Target, failure: Failure, error: Option<io::Error>) -> Error {
+/// The first login or delivery has failed: there is no use in going on.
+pub(crate) fn never(target: &Target, failure: Failure, error: Option<io::Error>) -> Error {
     let address = target.address();
     match (failure, error) {
         (Failure::NotConnected, Some(source)) => Error::Connect { address, source },
         (_, error) => {
-            let what = "ended the session before anybody was logged in".to_owned();
+            let what = match target {
+                Target::Delivery(_) => "answered no mail".to_owned(),
+                _ => "ended the session before anybody was logged in".to_owned(),
+            };
             Error::Handshake {
                 address,
                 problem: error.map_or(what.clone(), |error| format!("{what}: {error}")),

@@ -10,7 +10,7 @@ use rustls::pki_types::ServerName;
 
 /// Each ticket of TLS 1.3 is used once, the oldest first.
 #[derive(Debug)]
-pub(super) struct Tickets {
+pub(crate) struct Tickets {
     /// Older tickets are dropped.
     most: usize,
     pool: Mutex<Pool>,

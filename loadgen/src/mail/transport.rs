@@ -1,6 +1,6 @@
 //! A TCP connection, with or without TLS.
 
-use std::io::{self, Read, Write};
+use std::io::{self, IoSlice, Read, Write};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
@@ -47,6 +47,17 @@ fn connect_from(from: IpAddr, to: SocketAddr) -> io::Result<TcpStream> {
         _ => {}
     }
     Ok(TcpStream::from_std(socket.into()))
+}
+
+/// Passes on an error of [`Transport::connect`], unless it is no fault of the target's.
+pub(crate) fn targets_fault(error: io::Error) -> Result<io::Error, Error> {
+    match error.raw_os_error() {
+        Some(libc::EMFILE | libc::EADDRNOTAVAIL) => {
+            let what = "the generator has no descriptor or local port left (ulimit -n, net.ipv4.ip_local_port_range)";
+            Err(Error::kernel(what)(error))
+        }
+        _ => Ok(error),
+    }
 }
 
 impl Transport {
@@ -109,22 +120,33 @@ impl Transport {
         Some(self.tls.as_ref()?.handshake_kind() == Some(HandshakeKind::Resumed))
     }
 
-    /// Reads what is there, until the inbox is full.
-    pub(crate) fn read(&mut self, scratch: &mut [u8], inbox: &mut Vec<u8>) -> io::Result<Received> {
+    /// Reads what is there, until the inbox is full. `is_closed`: an event has announced the peer's end.
+    ///
+    /// Without that a short read was the last, since further bytes cause another event.
+    pub(crate) fn read(
+        &mut self,
+        is_closed: bool,
+        scratch: &mut [u8],
+        inbox: &mut Vec<u8>,
+    ) -> io::Result<Received> {
         loop {
             if inbox.len() > INBOX_MAX {
                 return Ok(Received::Part);
             }
-            let read = match &mut self.tls {
-                None => self.stream.read(scratch),
-                Some(tls) => tls.read_tls(&mut self.stream),
-            };
-            match read {
+            match self.stream.read(scratch) {
                 Ok(0) => return Ok(Received::End),
-                Ok(count) => match &mut self.tls {
-                    None => inbox.extend_from_slice(&scratch[..count]),
-                    Some(tls) => decrypted(tls, scratch, inbox)?,
-                },
+                Ok(count) => {
+                    let is_open = match &mut self.tls {
+                        None => inbox.write_all(&scratch[..count]).is_ok(),
+                        Some(tls) => decrypt(tls, &scratch[..count], inbox)?,
+                    };
+                    if !is_open {
+                        return Ok(Received::End);
+                    }
+                    if count < scratch.len() && !is_closed {
+                        return Ok(Received::All);
+                    }
+                }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     return Ok(Received::All);
                 }
@@ -137,53 +159,70 @@ impl Transport {
     /// Sends what is in the outbox, as far as the kernel takes it; the rest waits for the next
     /// writable event.
     pub(crate) fn write(&mut self, outbox: &mut Vec<u8>) -> io::Result<()> {
-        if let Some(tls) = &mut self.tls {
-            if !outbox.is_empty() {
-                tls.writer().write_all(outbox)?;
-                outbox.clear();
-            }
-            while tls.wants_write() {
-                match tls.write_tls(&mut self.stream) {
-                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
-                    Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                    Err(error) => return Err(error),
-                    Ok(_) => {}
+        let mut sent = 0;
+        self.write_parts([outbox], &mut sent)?;
+        outbox.drain(..sent);
+        Ok(())
+    }
+
+    /// Sends the parts from their byte `sent` on, and advances it. False: the rest waits for the next writable event.
+    pub(crate) fn write_parts<const N: usize>(
+        &mut self,
+        parts: [&[u8]; N],
+        sent: &mut usize,
+    ) -> io::Result<bool> {
+        let mut slices = parts.map(IoSlice::new);
+        let mut rest = &mut slices[..];
+        IoSlice::advance_slices(&mut rest, *sent);
+        loop {
+            let taken = match &mut self.tls {
+                Some(tls) if tls.wants_write() => tls.write_tls(&mut self.stream).map(|_| 0),
+                _ if rest.is_empty() => return Ok(true),
+                Some(tls) => match tls.writer().write_vectored(rest)? {
+                    // Its buffer is full until the handshake has ended.
+                    0 => return Ok(false),
+                    count => Ok(count),
+                },
+                None => self.stream.write_vectored(rest),
+            };
+            match taken {
+                Ok(count) => {
+                    *sent += count;
+                    IoSlice::advance_slices(&mut rest, count);
                 }
-            }
-            return Ok(());
-        }
-        while !outbox.is_empty() {
-            match self.stream.write(outbox) {
-                Ok(count) => drop(outbox.drain(..count)),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    return Ok(rest.is_empty());
+                }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
             }
         }
-        Ok(())
     }
 }
 
-fn decrypted(
+/// Appends the text of these records. False: the peer has ended TLS.
+fn decrypt(
     tls: &mut ClientConnection,
-    scratch: &mut [u8],
+    mut records: &[u8],
     inbox: &mut Vec<u8>,
-) -> io::Result<()> {
-    tls.process_new_packets().map_err(explained)?;
-    loop {
-        match tls.reader().read(scratch) {
-            Ok(0) => return Ok(()),
-            Ok(count) => inbox.extend_from_slice(&scratch[..count]),
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
-            Err(error) => return Err(error),
+) -> io::Result<bool> {
+    while !records.is_empty() {
+        tls.read_tls(&mut records)?;
+        let state = tls.process_new_packets().map_err(explained)?;
+        let length = inbox.len();
+        inbox.resize(length + state.plaintext_bytes_to_read(), 0);
+        tls.reader().read_exact(&mut inbox[length..])?;
+        if state.peer_has_closed() {
+            return Ok(false);
         }
     }
+    Ok(true)
 }
 
 /// How TLS is done. Unless the plan resumes, every handshake is a full one, as of a client that comes for the first time.
 pub(super) fn tls_config(
     session: &Session,
-    tickets: &Arc<Tickets>,
+    tickets: Option<&Arc<Tickets>>,
 ) -> Result<Arc<ClientConfig>, Error> {
     let provider = Arc::new(rustls::crypto::CryptoProvider {
         // As usual clients list them. The key share is for the first.
@@ -204,9 +243,9 @@ pub(super) fn tls_config(
     let authorities = authorities.map_err(|error| wrong(error.to_string()))?;
     let config = trust::client(provider, authorities);
     let mut config = config.ok_or_else(|| wrong("it has no usable certificate".to_owned()))?;
-    config.resumption = match session.tls_resume {
-        true => Resumption::store(Arc::clone(tickets) as _),
-        false => Resumption::disabled(),
+    config.resumption = match tickets.filter(|_| session.tls_resume) {
+        Some(tickets) => Resumption::store(Arc::clone(tickets) as _),
+        None => Resumption::disabled(),
     };
     Ok(Arc::new(config))
 }

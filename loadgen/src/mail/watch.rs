@@ -44,8 +44,13 @@ impl Watch {
         }))
     }
 
-    /// The first call begins the watch.
-    pub(super) fn tick(&mut self, log: &mut SessionLog, now: u64) -> Result<(), Error> {
+    /// The first call begins the watch. That of a mixed day ends when its mail does, and not by its length.
+    pub(super) fn tick(
+        &mut self,
+        log: &mut SessionLog,
+        is_mail_over: Option<bool>,
+        now: u64,
+    ) -> Result<(), Error> {
         let began = *self.began.get_or_insert_with(|| {
             log.watch(now);
             now
@@ -61,7 +66,12 @@ impl Watch {
                 self.shell = None;
             }
         }
-        self.is_over = passed >= self.length && self.shell.is_none();
+        // A command that has not begun is given up.
+        let is_running = self
+            .shell
+            .as_ref()
+            .is_some_and(|shell| shell.stdin.is_none());
+        self.is_over = is_mail_over.unwrap_or(passed >= self.length) && !is_running;
         Ok(())
     }
 

@@ -1,9 +1,12 @@
 //! Latencies of several runs on one sheet: by percentile, and over time. Mail sessions that were held add their number
-//! and their pauses. SVG or PNG, without any font of the system.
+//! and their pauses, and a mixed day its deliveries and notices. Searches show latency against rate.
+//!
+//! SVG or PNG, without any font of the system.
 
 mod axis;
 mod canvas;
 mod held;
+mod rates;
 
 use std::path::Path;
 
@@ -12,16 +15,17 @@ use plotters::prelude::*;
 
 use crate::error::Error;
 use crate::report::table::micros;
-use crate::saved::{Saved, Slice};
+use crate::requests::Request;
+use crate::saved::{Saved, Slice, unit_of};
 use axis::Axis;
 use canvas::Canvas;
 use held::CountLine;
+use rates::{Figure, RateLine};
 
 /// Width and height of one chart in pixels.
 const CHART: (u32, u32) = (1100, 500);
-/// Runs on one sheet: as many colours as are told apart.
-const MAX_RUNS: usize = 8;
-const COLOURS: [RGBColor; MAX_RUNS] = [
+/// The colours of the first runs, which are told apart best.
+const COLOURS: [RGBColor; 8] = [
     RGBColor(0, 90, 181),
     RGBColor(220, 50, 32),
     RGBColor(0, 130, 90),
@@ -31,6 +35,8 @@ const COLOURS: [RGBColor; MAX_RUNS] = [
     RGBColor(110, 110, 110),
     RGBColor(90, 60, 20),
 ];
+/// The hue goes on by this share of the circle for each further run, so that no two are the same.
+const GOLDEN_TURN: f64 = 0.381_966;
 const FONT: &str = "sans-serif";
 const GRID: RGBColor = RGBColor(215, 215, 215);
 
@@ -67,8 +73,15 @@ impl Format {
 
 /// Draws runs; the answer is the file's content.
 pub fn draw(runs: &[Saved], format: Format) -> Result<Vec<u8>, Error> {
-    if runs.is_empty() || runs.len() > MAX_RUNS {
-        return Err(wrong(format!("{} runs", runs.len()), "1 to 8 on a sheet"));
+    let Some(first) = runs.first() else {
+        return Err(wrong("no run".to_owned(), "at least one"));
+    };
+    if let Some(other) = runs
+        .iter()
+        .find(|run| unit_of(&run.json) != unit_of(&first.json))
+    {
+        let problem = format!("{} measures other requests than {}", other.name, first.name);
+        return Err(wrong(problem, "runs of logins, or of deliveries"));
     }
     if let Some(run) = runs.iter().find(|run| run.distribution.is_empty()) {
         return Err(wrong(
@@ -97,6 +110,22 @@ const LOGINS: Subject = Subject {
     title: "Latency",
     share: "share of logins that were faster",
 };
+const STORM: Subject = Subject {
+    title: "Logins",
+    ..LOGINS
+};
+const EXAMINES: Subject = Subject {
+    title: "Opening INBOX",
+    share: "share of sessions that were faster",
+};
+const DELIVERIES: Subject = Subject {
+    title: "Deliveries",
+    share: "share of mails that were acknowledged sooner",
+};
+const NOTICES: Subject = Subject {
+    title: "From delivery to the notice in IDLE",
+    share: "share of notices that came sooner",
+};
 const PAUSES: Subject = Subject {
     title: "Pauses",
     share: "share of commands with a shorter pause",
@@ -110,6 +139,22 @@ enum Chart {
     ByPercentile(Subject, Vec<Curve>),
     OverTime(Subject, Vec<Curve>),
     Counts(&'static str, Vec<CountLine>),
+    Rates(Figure, Vec<RateLine>),
+}
+
+fn colour(number: usize) -> RGBColor {
+    let further = || {
+        let (red, green, blue) = HSLColor((number as f64 * GOLDEN_TURN).fract(), 0.7, 0.4).rgb();
+        RGBColor(red, green, blue)
+    };
+    COLOURS.get(number).copied().unwrap_or_else(further)
+}
+
+/// The curves of those runs that have this part.
+fn parts(runs: &[Curve], part: impl Fn(&Saved) -> Option<Saved>) -> Vec<Curve> {
+    runs.iter()
+        .filter_map(|(run, colour)| Some((part(run)?, *colour)))
+        .collect()
 }
 
 /// The charts of a sheet, from the top.
@@ -117,14 +162,35 @@ fn charts(runs: &[Saved]) -> Vec<Chart> {
     let logins: Vec<_> = runs
         .iter()
         .map(Saved::with_failures_in_name)
-        .zip(COLOURS)
+        .zip((0..).map(colour))
         .collect();
-    let pauses = |(run, colour): &Curve| Some((run.pauses()?, *colour));
-    let pauses: Vec<_> = logins.iter().filter_map(pauses).collect();
+    if let Some(searches) = logins.iter().map(RateLine::of).collect::<Option<Vec<_>>>() {
+        let figures = Figure::ALL
+            .into_iter()
+            .filter(|figure| searches.iter().any(|line| line.has(*figure)));
+        return figures
+            .map(|figure| Chart::Rates(figure, searches.clone()))
+            .collect();
+    }
+    let deliveries = parts(&logins, Saved::deliveries);
+    if deliveries.len() == runs.len() {
+        let requests = |kind| parts(&logins, |run| run.requests(kind));
+        let (notices, examines) = (requests(Request::Notice), requests(Request::Examine));
+        let all = [
+            (NOTICES, notices),
+            (DELIVERIES, deliveries),
+            (STORM, logins),
+            (EXAMINES, examines),
+        ];
+        let drawn = all.into_iter().filter(|(_, curves)| !curves.is_empty());
+        return drawn
+            .map(|(subject, curves)| Chart::ByPercentile(subject, curves))
+            .collect();
+    }
+    let pauses = parts(&logins, Saved::pauses);
     let held: Vec<_> = logins.iter().filter_map(CountLine::of_sessions).collect();
     let in_service: Vec<_> = logins.iter().filter_map(CountLine::of_users).collect();
-    let outages = |(run, colour): &Curve| Some((run.outages()?, *colour));
-    let outages: Vec<_> = logins.iter().filter_map(outages).collect();
+    let outages = parts(&logins, Saved::outages);
     // The logins of such runs only set the sessions up.
     let is_only_recovery = in_service.len() == runs.len() && held.len() == runs.len();
     let mut charts = Vec::new();
@@ -137,8 +203,13 @@ fn charts(runs: &[Saved]) -> Vec<Chart> {
     if is_only_recovery {
         return charts;
     }
-    charts.push(Chart::ByPercentile(LOGINS, logins.clone()));
-    charts.push(Chart::OverTime(LOGINS, logins));
+    let subject = if runs.iter().all(|run| unit_of(&run.json) == "mail") {
+        DELIVERIES
+    } else {
+        LOGINS
+    };
+    charts.push(Chart::ByPercentile(subject, logins.clone()));
+    charts.push(Chart::OverTime(subject, logins));
     if !held.is_empty() {
         charts.push(Chart::Counts("Sessions", held));
     }
@@ -173,6 +244,7 @@ fn sheet<B: DrawingBackend>(backend: B, charts: &[Chart]) -> Result<(), String> 
             Chart::ByPercentile(subject, runs) => by_percentile(part, *subject, runs),
             Chart::OverTime(subject, runs) => over_time(part, *subject, runs),
             Chart::Counts(subject, lines) => held::draw(part, subject, lines),
+            Chart::Rates(figure, lines) => rates::draw(part, *figure, lines),
         };
         drawn.map_err(|error| error.to_string())?;
     }

@@ -1,6 +1,7 @@
 //! What to do to whom: everything that is decided before a run begins.
 
 mod check;
+mod mail;
 mod target;
 
 use std::net::IpAddr;
@@ -12,7 +13,8 @@ use serde::Serialize;
 use crate::accounts::Accounts;
 use crate::share::Share;
 use crate::stub_auth::StubConfig;
-pub use target::{MailProtocol, MailTarget, Security, Target};
+pub use mail::Mail;
+pub use target::{DeliveryProtocol, MailProtocol, MailTarget, Security, Target};
 
 /// Requests in flight on one connection. Beyond this the slot number would eat into the bits that
 /// tell a request id from its predecessors.
@@ -107,6 +109,9 @@ pub struct Session {
     /// With TLS: the server's name, if it is not the target's.
     pub tls_name: Option<String>,
     // What follows is in a result only if it is used, so that results of older generators can be compared.
+    /// Each IMAP session opens INBOX, as those of mail clients do.
+    #[serde(skip_serializing_if = "is_default")]
+    pub opens_mailbox: bool,
     /// With TLS: offer the tickets of earlier sessions.
     #[serde(skip_serializing_if = "is_default")]
     pub tls_resume: bool,
@@ -171,6 +176,7 @@ impl Default for Session {
             tls_ca: None,
             tls_any: false,
             tls_name: None,
+            opens_mailbox: false,
             tls_resume: false,
             chatty: 0,
             fetching: 0,
@@ -254,6 +260,9 @@ pub struct Plan {
     pub lifetime: Connections,
     /// Who logs in.
     pub users: Users,
+    /// Sessions of each user in a storm. They go to different targets.
+    #[serde(skip_serializing_if = "is_one")]
+    pub devices: u32,
     /// User names begin with this. Printable ASCII.
     pub prefix: String,
     /// User names end with this, such as `@example.com`. Printable ASCII.
@@ -278,6 +287,9 @@ pub struct Plan {
     pub retry: Retry,
     /// What is done in a mail session.
     pub session: Session,
+    /// What is sent to targets of LMTP and submission.
+    #[serde(skip_serializing_if = "is_default")]
+    pub mail: Mail,
     /// Seed of the choice of users.
     pub seed: u64,
     /// When the measured part ends.
@@ -320,6 +332,7 @@ impl Plan {
                 count: 100_000,
                 preload: true,
             },
+            devices: 1,
             prefix: "user".to_owned(),
             suffix: String::new(),
             share: None,
@@ -331,6 +344,7 @@ impl Plan {
             any_reply_user: false,
             retry: Retry::default(),
             session: Session::default(),
+            mail: Mail::default(),
             seed: 1,
             amount: Amount::Time(Duration::from_secs(5)),
             warm_up: Duration::from_millis(500),

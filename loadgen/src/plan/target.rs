@@ -15,13 +15,15 @@ pub enum Target {
     Authreply(PathBuf),
     /// A mail server or proxy: whole sessions.
     Mail(MailTarget),
+    /// A mail server or proxy: deliveries.
+    Delivery(MailTarget<DeliveryProtocol>),
 }
 
 /// A mail server or proxy.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MailTarget {
+pub struct MailTarget<P = MailProtocol> {
     /// The protocol that is spoken.
-    pub protocol: MailProtocol,
+    pub protocol: P,
     /// Whether and when TLS begins.
     pub security: Security,
     /// Name or address.
@@ -30,7 +32,25 @@ pub struct MailTarget {
     pub port: u16,
 }
 
-/// What is spoken with a mail server.
+impl<P> MailTarget<P> {
+    pub(crate) fn address(&self) -> String {
+        match self.host.contains(':') {
+            true => format!("[{}]:{}", self.host, self.port),
+            false => format!("{}:{}", self.host, self.port),
+        }
+    }
+}
+
+/// How mail is sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DeliveryProtocol {
+    /// As an MTA delivers it.
+    Lmtp,
+    /// As a mail client sends it, after a login.
+    Submission,
+}
+
+/// What is spoken in a mail session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MailProtocol {
     /// IMAP4rev1.
@@ -50,8 +70,8 @@ pub enum Security {
     StartTls,
 }
 
-const RIGHT: &str = "expected login:PATH, userdb:PATH, authreply:PATH, or imap:HOST:PORT \
-                     (imaps, imap-starttls, pop3, pop3s, pop3-starttls)";
+const RIGHT: &str = "expected imap:HOST:PORT, pop3:, lmtp: or submission:, each with TLS as in imaps: or \
+                     imap-starttls:; or login:PATH, userdb:PATH or authreply:PATH";
 
 impl Target {
     /// The kind, as on the command line.
@@ -68,14 +88,22 @@ impl Target {
                 (MailProtocol::Pop3, Security::Tls) => "pop3s",
                 (MailProtocol::Pop3, Security::StartTls) => "pop3-starttls",
             },
+            Self::Delivery(mail) => match (mail.protocol, mail.security) {
+                (DeliveryProtocol::Lmtp, Security::Plain) => "lmtp",
+                (DeliveryProtocol::Lmtp, Security::Tls) => "lmtps",
+                (DeliveryProtocol::Lmtp, Security::StartTls) => "lmtp-starttls",
+                (DeliveryProtocol::Submission, Security::Plain) => "submission",
+                (DeliveryProtocol::Submission, Security::Tls) => "submissions",
+                (DeliveryProtocol::Submission, Security::StartTls) => "submission-starttls",
+            },
         }
     }
 
     /// Where the target is.
     pub fn address(&self) -> String {
         match self {
-            Self::Mail(mail) if mail.host.contains(':') => format!("[{}]:{}", mail.host, mail.port),
-            Self::Mail(mail) => format!("{}:{}", mail.host, mail.port),
+            Self::Mail(mail) => mail.address(),
+            Self::Delivery(mail) => mail.address(),
             Self::Login(path) | Self::Userdb(path) | Self::Authreply(path) => {
                 path.display().to_string()
             }
@@ -86,7 +114,16 @@ impl Target {
     pub fn path(&self) -> Option<&Path> {
         match self {
             Self::Login(path) | Self::Userdb(path) | Self::Authreply(path) => Some(path),
-            Self::Mail(_) => None,
+            Self::Mail(_) | Self::Delivery(_) => None,
+        }
+    }
+
+    /// How its connections are secured. `None`: it is a director's socket.
+    pub(crate) fn security(&self) -> Option<Security> {
+        match self {
+            Self::Mail(mail) => Some(mail.security),
+            Self::Delivery(mail) => Some(mail.security),
+            Self::Login(_) | Self::Userdb(_) | Self::Authreply(_) => None,
         }
     }
 }
@@ -108,23 +145,27 @@ impl std::str::FromStr for Target {
         if rest.is_empty() {
             return Err(format!("the address is empty; {RIGHT}"));
         }
-        let mail = |protocol, security| mail(protocol, security, rest);
-        match kind {
-            "login" => Ok(Self::Login(rest.into())),
-            "userdb" => Ok(Self::Userdb(rest.into())),
-            "authreply" => Ok(Self::Authreply(rest.into())),
-            "imap" => mail(MailProtocol::Imap, Security::Plain),
-            "imaps" => mail(MailProtocol::Imap, Security::Tls),
-            "imap-starttls" => mail(MailProtocol::Imap, Security::StartTls),
-            "pop3" => mail(MailProtocol::Pop3, Security::Plain),
-            "pop3s" => mail(MailProtocol::Pop3, Security::Tls),
-            "pop3-starttls" => mail(MailProtocol::Pop3, Security::StartTls),
+        let (protocol, security) = match (kind.strip_suffix("-starttls"), kind.strip_suffix('s')) {
+            (Some(protocol), _) => (protocol, Security::StartTls),
+            (_, Some(protocol)) => (protocol, Security::Tls),
+            (None, None) => (kind, Security::Plain),
+        };
+        match (protocol, security) {
+            ("login", Security::Plain) => Ok(Self::Login(rest.into())),
+            ("userdb", Security::Plain) => Ok(Self::Userdb(rest.into())),
+            ("authreply", Security::Plain) => Ok(Self::Authreply(rest.into())),
+            ("imap", _) => mail(MailProtocol::Imap, security, rest).map(Self::Mail),
+            ("pop3", _) => mail(MailProtocol::Pop3, security, rest).map(Self::Mail),
+            ("lmtp", _) => mail(DeliveryProtocol::Lmtp, security, rest).map(Self::Delivery),
+            ("submission", _) => {
+                mail(DeliveryProtocol::Submission, security, rest).map(Self::Delivery)
+            }
             _ => Err(format!("unknown kind of target \"{kind}\"; {RIGHT}")),
         }
     }
 }
 
-fn mail(protocol: MailProtocol, security: Security, address: &str) -> Result<Target, String> {
+fn mail<P>(protocol: P, security: Security, address: &str) -> Result<MailTarget<P>, String> {
     let (host, port) = address
         .rsplit_once(':')
         .ok_or_else(|| format!("\"{address}\" has no port; {RIGHT}"))?;
@@ -138,12 +179,12 @@ fn mail(protocol: MailProtocol, security: Security, address: &str) -> Result<Tar
     if host.is_empty() {
         return Err(format!("the host is empty; {RIGHT}"));
     }
-    Ok(Target::Mail(MailTarget {
+    Ok(MailTarget {
         protocol,
         security,
         host: host.to_owned(),
         port,
-    }))
+    })
 }
 
 #[cfg(test)]
@@ -153,7 +194,8 @@ mod tests {
     #[test]
     fn targets_are_read() {
         assert_eq!("login:/a:b".parse(), Ok(Target::Login("/a:b".into())));
-        let kinds = "imap imaps imap-starttls pop3 pop3s pop3-starttls";
+        let kinds = "imap imaps imap-starttls pop3 pop3s pop3-starttls lmtp lmtps lmtp-starttls submission submissions \
+                     submission-starttls";
         for kind in kinds.split(' ') {
             let target: Target = format!("{kind}:[::1]:143").parse().unwrap();
             assert_eq!(
@@ -164,6 +206,7 @@ mod tests {
         for (text, part) in [
             ("login:", "empty"),
             ("smtp:/a", "unknown kind"),
+            ("logins:/a", "unknown kind"),
             ("imap:localhost", "no port"),
             ("imap::143", "host is empty"),
             ("imap:a:0", "no TCP port"),

@@ -6,15 +6,16 @@ use std::time::{Duration, SystemTime};
 
 use hdrhistogram::Histogram;
 use hdrhistogram::serialization::V2DeflateSerializer;
-use hdrhistogram::serialization::interval_log::IntervalLogWriterBuilder;
+use hdrhistogram::serialization::interval_log::{IntervalLogWriterBuilder, Tag};
 use homing_wire::hgrm::{NANOS_PER_MICRO, percentile_distribution};
 use homing_wire::ranks::{Step, distribution};
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::{Point, Report};
 use crate::error::Error;
+use crate::interval::Interval;
 use crate::latency::{decoded, from_bytes};
-use crate::record::Interval;
 
 /// Latencies are nanoseconds; the log has its maxima in milliseconds.
 const NANOS_PER_MILLI: f64 = 1e6;
@@ -43,15 +44,26 @@ impl Report {
     }
 
     /// The interval log, as HdrHistogram's `HistogramLogReader` reads it. Values are nanoseconds,
-    /// the maximum of each line milliseconds.
+    /// the maximum of each line milliseconds. Each kind of request but the login has its name as a tag.
     pub fn hlog(&self) -> Result<Vec<u8>, Error> {
-        interval_log(self.began, self.partial(), &self.intervals)
+        let json = serde_json::to_value(self);
+        let json =
+            json.map_err(|error| Error::kernel("cannot write JSON")(io::Error::other(error)))?;
+        interval_log(&json, self.partial())
     }
+}
+
+/// The groups of a result in JSON, with those of its deliveries. Each has the result that it is of.
+pub(crate) fn all_groups(result: &Value) -> impl Iterator<Item = (&Value, &Value)> {
+    [result, &result["deliveries"]].into_iter().flat_map(|run| {
+        let groups = run["groups"].as_array().into_iter().flatten();
+        groups.map(move |group| (run, group))
+    })
 }
 
 /// The phases, the commands and the time without service of a result in JSON, each as `.hgrm`, by the name of its file.
 pub fn named_distributions(result: &Value) -> BTreeMap<String, String> {
-    let groups = result["groups"].as_array().into_iter().flatten();
+    let groups = all_groups(result).map(|(_, group)| group);
     let groups = groups.filter(|group| group["by"] == "phase" || group["by"] == "command");
     let named = groups.filter_map(|group| Some((group["name"].as_str()?, group)));
     named
@@ -68,22 +80,38 @@ pub fn named_distributions(result: &Value) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// The log of `intervals`, whose times count from `began`, in seconds since 1970.
-pub(crate) fn interval_log(
-    began: f64,
-    partial: Option<String>,
-    intervals: &[Interval],
-) -> Result<Vec<u8>, Error> {
+/// The intervals of a result in JSON and of its requests, by their time from its beginning on.
+fn tagged_intervals(result: &Value) -> Vec<(Option<Tag<'_>>, Interval)> {
+    let began = |run: &Value| run["began"].as_f64().unwrap_or(0.0);
+    let tagged = all_groups(result).filter_map(|(run, group)| {
+        Some((
+            Some(Tag::new(group["name"].as_str()?)?),
+            began(run) - began(result),
+            group,
+        ))
+    });
+    let mut all = Vec::new();
+    for (tag, delay, figures) in std::iter::once((None, 0.0, result)).chain(tagged) {
+        for mut interval in Vec::<Interval>::deserialize(&figures["intervals"]).unwrap_or_default()
+        {
+            interval.at += delay;
+            all.push((tag, interval));
+        }
+    }
+    all.sort_by(|(_, one), (_, other)| one.at.total_cmp(&other.at));
+    all
+}
+
+/// The interval log of a result in JSON.
+pub(crate) fn interval_log(result: &Value, partial: Option<String>) -> Result<Vec<u8>, Error> {
     let failed =
         |error: String| Error::kernel("cannot write an interval log")(io::Error::other(error));
     let duration = |seconds: f64| Duration::from_secs_f64(seconds.clamp(0.0, u32::MAX.into()));
-    let begin = SystemTime::UNIX_EPOCH + duration(began);
+    let begin = SystemTime::UNIX_EPOCH + duration(result["began"].as_f64().unwrap_or(0.0));
     let (mut text, mut serializer) = (Vec::new(), V2DeflateSerializer::new());
     let mut head = IntervalLogWriterBuilder::new();
     head.add_comment("[Histogram log format version 1.3]")
-        .add_comment(
-            "loadgen: login latencies in nanoseconds; maxima of the lines in milliseconds",
-        );
+        .add_comment("loadgen: latencies in nanoseconds; maxima of the lines in milliseconds");
     if let Some(partial) = partial {
         head.add_comment(&partial);
     }
@@ -93,13 +121,13 @@ pub(crate) fn interval_log(
         .with_max_value_divisor(NANOS_PER_MILLI)
         .begin_log_with(&mut text, &mut serializer)
         .map_err(|error| failed(error.to_string()))?;
-    for interval in intervals {
+    for (tag, interval) in tagged_intervals(result) {
         let histogram = from_bytes(&interval.encoded)?;
         log.write_histogram(
             &histogram,
             duration(interval.at),
             duration(interval.seconds),
-            None,
+            tag,
         )
         .map_err(|error| failed(format!("{error:?}")))?;
     }

@@ -1,5 +1,6 @@
 //! What a run found.
 
+mod day;
 pub(crate) mod export;
 mod notes;
 mod recovery;
@@ -11,15 +12,18 @@ use serde::Serialize;
 
 use crate::check::{Backend, Errors};
 use crate::clock;
+use crate::delivery::ledger::Arrivals;
 use crate::ended::Ended;
 use crate::ending::Group;
 use crate::error::Error;
+use crate::interval::Interval;
 use crate::latency::{Percentiles, encoded};
 use crate::machine::Machine;
 use crate::outcome::{Measured, Outcome};
 use crate::plan::{Load, Plan, Users};
 use crate::process::ProcessUse;
-use crate::record::{Interval, Recorder};
+use crate::record::Recorder;
+use crate::requests::Request;
 use crate::tally::Retries;
 use crate::workload::Phase;
 pub use recovery::{InService, Recovery};
@@ -48,6 +52,8 @@ const HELD_SHARE: f64 = 0.01;
 pub struct Progress {
     /// The part that is running.
     pub phase: Phase,
+    /// What the run counts: `login` or `mail`.
+    pub unit: &'static str,
     /// The share of the running phase that is done, 0 to 1, where that is known.
     pub done: f64,
     /// Replies so far, unmeasured ones included.
@@ -123,7 +129,24 @@ pub struct Point {
     pub micros: f64,
 }
 
-/// The result of one run.
+/// One rate that a search has tried.
+#[derive(Clone, Debug, serde::Deserialize, Serialize)]
+pub struct Tried {
+    /// Logins or mails per second that were offered.
+    pub rate: f64,
+    /// Those that were answered.
+    pub per_second: f64,
+    /// Their latencies.
+    pub latency: Percentiles,
+    /// The times from a delivery to its notice in IDLE, in a mixed day.
+    pub notice: Option<Percentiles>,
+    /// The target's CPU time for each login or mail, in microseconds.
+    pub cpu_us: Option<f64>,
+    /// Why the rate did not hold; empty if it did.
+    pub failures: Vec<String>,
+}
+
+/// The result of one run. With deliveries alone, what it says of logins is about mails.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
     /// The version of this format.
@@ -171,7 +194,7 @@ pub struct Report {
     pub backends: Vec<Backend>,
     /// What was wrong.
     pub errors: Errors,
-    /// One of each kind of reply by which a mail server has refused a right password.
+    /// One of each kind of reply by which a mail server has refused a right password, a command or a mail.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub refusals: Vec<String>,
     /// Logins that were tried again.
@@ -184,6 +207,18 @@ pub struct Report {
     /// Who was without service, if the plan asks for that.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recovery: Option<Recovery>,
+    /// The deliveries of a mixed day, as a result of their own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deliveries: Option<Box<Report>>,
+    /// What has become of their mails.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub arrivals: Option<Arrivals>,
+    /// Why the mailboxes could not all be read, or their mails not deleted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub check_failure: Option<String>,
+    /// All rates that were tried, in ascending order, if this is the result of a search.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub search: Vec<Tried>,
     /// What the target's process used.
     pub target: Option<ProcessUse>,
     /// What the generator used.
@@ -242,6 +277,7 @@ impl Report {
             groups.extend(found.found()?);
         }
         let sessions = sessions(&outcome, &mut groups)?;
+        groups.extend(outcome.tally.requests.found()?);
         let recovery = match (&outcome.tally.outages, measured) {
             (Some(outages), Some(marks)) => outages.figures(marks.begin.time)?,
             _ => None,
@@ -279,6 +315,10 @@ impl Report {
             notes: notes::of(plan, &outcome, seconds, target.is_some(), sessions.as_ref()),
             sessions,
             recovery,
+            deliveries: None,
+            arrivals: None,
+            check_failure: None,
+            search: Vec::new(),
             target,
             generator,
             histogram: recorder.latency.clone(),
@@ -289,6 +329,45 @@ impl Report {
     /// Whether every check held.
     pub fn passed(&self) -> bool {
         self.passed
+    }
+
+    /// Why the run has not passed, in a few words for each reason.
+    pub(crate) fn failures(&self) -> Vec<String> {
+        let refused = self
+            .sessions
+            .iter()
+            .map(|it| ("refused commands", it.refused_commands));
+        let arrivals = self.arrivals.iter().flat_map(Arrivals::faults);
+        let counts = self
+            .errors
+            .by_kind()
+            .into_iter()
+            .chain(refused)
+            .chain(arrivals);
+        let counts = counts.filter(|(_, count)| *count > 0);
+        let mut failures: Vec<_> = counts
+            .map(|(kind, count)| format!("{} {kind}", table::grouped(count)))
+            .collect();
+        failures.extend((!self.complete).then(|| self.ended.explained(&self.plan)));
+        failures.extend(
+            self.deliveries
+                .iter()
+                .flat_map(|deliveries| deliveries.failures()),
+        );
+        failures.extend(self.check_failure.clone());
+        if failures.is_empty() && !self.passed {
+            failures.push("a check has failed".to_owned());
+        }
+        failures
+    }
+
+    /// The latencies of each kind of request but the login.
+    pub(crate) fn requests(&self) -> impl Iterator<Item = &Group> {
+        self.groups.iter().filter(|group| group.by == "command")
+    }
+
+    pub(crate) fn request(&self, request: Request) -> Option<&Group> {
+        self.requests().find(|group| group.name == request.name())
     }
 }
 

@@ -16,8 +16,9 @@ pub(super) fn of(
     let unanswered = recorder.latency.len() - recorder.measured;
     if unanswered > 0 {
         notes.push(format!(
-            "{unanswered} of {} logins were not answered: they are in the latencies with the time that they waited",
-            recorder.latency.len()
+            "{unanswered} of {} {}s were not answered: they are in the latencies with the time that they waited",
+            recorder.latency.len(),
+            plan.unit()
         ));
     }
     let tags = plan.stub_auth.iter().flat_map(|stub| &stub.tags);
@@ -52,7 +53,7 @@ pub(super) fn of(
     let slowed = errors.refused + errors.timed_out + errors.temporary_failure + retries.total();
     // By Little's law.
     let in_progress = recorder.latency.mean() / 1e9 * recorder.latency.len() as f64 / seconds;
-    if plan.is_mail() && plan.sources.len() < 2 && (slowed > 0 || in_progress >= CROWDED) {
+    if plan.has_sessions() && plan.sources.len() < 2 && (slowed > 0 || in_progress >= CROWDED) {
         notes.push(
             "all sessions came from one address, so this may measure a limit for one address: Homing lets it have 50 \
              logins in progress, and Dovecot delays it after failures (auth_penalty) and limits its sessions of one \

@@ -7,9 +7,9 @@ use serde::Serialize;
 
 use super::table::{grouped, micros, write_percentiles};
 use super::{Point, Report};
+use crate::interval::Interval;
 use crate::latency::{Percentiles, decoded};
 use crate::plan::Load;
-use crate::record::Interval;
 
 /// Mail sessions after their login.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -167,7 +167,7 @@ impl Report {
     }
 
     fn write_commands(&self, sessions: &SessionFigures, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for group in self.groups.iter().filter(|group| group.by == "command") {
+        for group in self.requests() {
             write_percentiles(f, &group.name, &group.latency)?;
         }
         if let Some(pauses) = &sessions.pauses {
@@ -187,8 +187,11 @@ impl Report {
         };
         if sessions.refused_commands > 0 {
             let count = grouped(sessions.refused_commands);
-            let remedy = "with --fetching each account needs a message in its INBOX";
-            writeln!(f, "ERROR refused commands: {count}; {remedy}")?;
+            let remedy = match self.plan.session.fetching {
+                0 => "",
+                _ => "; with --fetching each account needs a message in its INBOX",
+            };
+            writeln!(f, "ERROR refused commands: {count}{remedy}")?;
         }
         let ended = sessions.exec.filter(|exec| exec.seconds.is_some());
         match ended.map(|exec| exec.status) {

@@ -30,6 +30,7 @@ impl fmt::Display for Report {
         self.write_load(f)?;
         self.write_latency(f)?;
         self.write_sessions(f)?;
+        self.write_deliveries(f)?;
         if let Some(recovery) = &self.recovery {
             write!(f, "{recovery}")?;
         }
@@ -51,12 +52,14 @@ impl Report {
                 "{connections} x {in_flight} in flight",
                 connections = counted(connections, "connection")
             ),
+            _ if self.plan.unit() == "mail" => format!("{connections} deliveries at a time"),
             Connections::PerLogin => format!("one connection per login, {connections} at a time"),
         };
+        let units = format!("{}s", self.plan.unit());
         let pace = match self.plan.load {
             Load::Closed => "closed loop".to_owned(),
-            Load::Open { rate } => format!("open loop, {rate} logins/s"),
-            Load::Ramp { from, to } => format!("open loop, {from} to {to} logins/s"),
+            Load::Open { rate } => format!("open loop, {rate} {units}/s"),
+            Load::Ramp { from, to } => format!("open loop, {from} to {to} {units}/s"),
             Load::Storm { within } => format!("storm, all users within {within:?}"),
         };
         let targets = &self.plan.targets;
@@ -72,13 +75,13 @@ impl Report {
         writeln!(f, "load            {shape}, {pace}")?;
         self.write_users(f)?;
         let (lookups, seconds) = (grouped(self.lookups), self.seconds);
-        write!(f, "logins          {lookups} in {seconds:.2} s")?;
+        write!(f, "{units:<15} {lookups} in {seconds:.2} s")?;
         if self.lookups < self.begun {
             let share = self.lookups as f64 / self.begun as f64 * 100.0;
             write!(f, ", {share:.1} % of {} were answered", grouped(self.begun))?;
         }
         let rate = self.per_second.round() as u64;
-        writeln!(f, "\nlogins/s        {}", grouped(rate))
+        writeln!(f, "\n{:<15} {}", units + "/s", grouped(rate))
     }
 
     fn write_users(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -93,6 +96,9 @@ impl Report {
         }
         if plan.new_share > 0.0 {
             write!(f, ", {} % new ones", plan.new_share * 100.0)?;
+        }
+        if plan.devices > 1 {
+            write!(f, ", {} devices each", plan.devices)?;
         }
         if plan.is_mail() && !plan.session.hold.is_zero() {
             write!(f, ", sessions held {:?}", plan.session.hold)?;
@@ -114,6 +120,9 @@ impl Report {
         }
         for phase in self.groups.iter().filter(|group| group.by == "phase") {
             write_percentiles(f, &format!("  {}", phase.name), &phase.latency)?;
+        }
+        for kind in self.requests().filter(|_| self.sessions.is_none()) {
+            write_percentiles(f, &format!("  {}", kind.name), &kind.latency)?;
         }
         if self.silence_seconds >= SILENCE_SHOWN {
             let silence = micros(self.silence_seconds * 1e6);
@@ -138,7 +147,11 @@ impl Report {
             writeln!(
                 f,
                 "\n{:<28} {:>10} {:>10} {:>10} {:>10}",
-                title, "logins", "p50", "p99", "max"
+                title,
+                format!("{}s", self.plan.unit()),
+                "p50",
+                "p99",
+                "max"
             )?;
             for group in groups {
                 let Percentiles {
@@ -158,6 +171,7 @@ impl Report {
     }
 
     fn write_use(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let unit = self.plan.unit();
         if let Some(target) = &self.target {
             let ProcessUse {
                 pids,
@@ -168,7 +182,7 @@ impl Report {
             } = target;
             writeln!(
                 f,
-                "target CPU      {cpu_us_per_lookup:.3} µs a login, {:.0} % of a CPU ({name}, {})",
+                "target CPU      {cpu_us_per_lookup:.3} µs a {unit}, {:.0} % of a CPU ({name}, {})",
                 cpu_share * 100.0,
                 match pids.as_slice() {
                     [pid] => format!("process {pid}"),
@@ -191,7 +205,7 @@ impl Report {
         let share = cpu_share * 100.0;
         writeln!(
             f,
-            "generator CPU   {cpu_us_per_lookup:.3} µs a login, {share:.0} % of a CPU, {}",
+            "generator CPU   {cpu_us_per_lookup:.3} µs a {unit}, {share:.0} % of a CPU, {}",
             counted(self.plan.threads, "thread")
         )?;
         if let Some(late) = &self.generator.late {
@@ -206,26 +220,31 @@ impl Report {
         self.write_bottleneck(f)
     }
 
-    fn write_bottleneck(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    pub(super) fn write_bottleneck(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let unit = self.plan.unit();
         if self.generator.held_back > 0 {
             let count = grouped(self.generator.held_back);
             let what = match self.plan.lifetime {
                 Connections::Kept => "connection or slot (--connections, --in-flight)",
+                _ if unit == "mail" => "connection (--connections; in a mixed day --senders)",
                 Connections::PerLogin => "connection (--connections)",
             };
-            writeln!(f, "held back       {count} logins waited for a free {what}")?;
+            writeln!(
+                f,
+                "held back       {count} {unit}s waited for a free {what}"
+            )?;
         }
         match self.generator.bottleneck {
             Bottleneck::No => Ok(()),
             Bottleneck::Target => writeln!(
                 f,
-                "                the TARGET stood still or was gone, and logins piled up behind that"
+                "                the TARGET stood still or was gone, and {unit}s piled up behind that"
             ),
             Bottleneck::Plan => {
                 let most = u64::from(self.plan.connections) * u64::from(self.plan.in_flight);
                 writeln!(
                     f,
-                    "                the PLAN's limit was reached: the target never had more than {} logins at a time",
+                    "                the PLAN's limit was reached: the target never had more than {} {unit}s at a time",
                     grouped(most)
                 )
             }
@@ -287,7 +306,9 @@ impl Report {
 
     fn write_checks(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.write_backends(f)?;
-        if !self.plan.expects_host() {
+        if self.plan.unit() == "mail" {
+            writeln!(f)?;
+        } else if !self.plan.expects_host() {
             writeln!(
                 f,
                 "\nwhich backend a user is on was not reported and is NOT CHECKED"
@@ -303,11 +324,17 @@ impl Report {
             writeln!(f)?;
             write_same_backend(f, self.users_seen_twice, self.users_moved)?;
         }
+        self.write_arrivals(f)?;
+        self.write_errors("", f)
+    }
+
+    /// `part` stands before each line's text.
+    pub(super) fn write_errors(&self, part: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.retries.total() > 0 {
             let retries = &self.retries;
             writeln!(
                 f,
-                "tried again: {} ({} temporary failures, {} disconnected, {} not connected, {} timed out)",
+                "{part}tried again: {} ({} temporary failures, {} disconnected, {} not connected, {} timed out)",
                 grouped(retries.total()),
                 retries.temporary_failure,
                 retries.disconnected,
@@ -323,22 +350,22 @@ impl Report {
             )?;
         }
         for (kind, count) in self.errors.by_kind().iter().filter(|(_, count)| *count > 0) {
-            writeln!(f, "ERROR {kind}: {}", grouped(*count))?;
+            writeln!(f, "ERROR {part}{kind}: {}", grouped(*count))?;
         }
         for reply in &self.refusals {
-            writeln!(f, "refused with: {reply}")?;
+            writeln!(f, "{part}refused with: {reply}")?;
         }
         self.write_session_errors(f)?;
         if self.ended.is_the_targets() {
-            writeln!(f, "ERROR {}", self.ended.explained(&self.plan))?;
+            writeln!(f, "ERROR {part}{}", self.ended.explained(&self.plan))?;
         }
         if self.lookups == 0 {
-            writeln!(f, "ERROR nothing was measured")?;
+            writeln!(f, "ERROR {part}nothing was measured")?;
         }
         let notes = self.notes.iter();
         notes
             .into_iter()
-            .try_for_each(|note| writeln!(f, "NOTE {note}"))
+            .try_for_each(|note| writeln!(f, "NOTE {part}{note}"))
     }
 }
 

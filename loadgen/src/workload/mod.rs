@@ -30,6 +30,8 @@ pub enum Phase {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Login {
     pub(crate) user: u32,
+    /// Which of the user's devices logs in.
+    pub(crate) device: u8,
     /// From when the login's latency counts, however often it is tried.
     pub(crate) start: u64,
     /// How often the login was tried before.
@@ -54,6 +56,7 @@ enum Pace {
 pub(crate) struct Workload {
     pub(crate) phase: Phase,
     users: Users,
+    devices: u32,
     pace: Pace,
     zipf: Option<Zipf>,
     new_share: f64,
@@ -91,8 +94,9 @@ impl Workload {
             Load::Ramp { from, to } => Pace::Ramp(from, to, nanos(measured_time(plan)) as f64),
             Load::Storm { within } => {
                 let within = nanos(within) as f64;
-                let mut moments: Vec<_> =
-                    (0..count).map(|_| (rng.share() * within) as u64).collect();
+                let mut moments: Vec<_> = (0..count * plan.devices)
+                    .map(|_| (rng.share() * within) as u64)
+                    .collect();
                 moments.sort_unstable();
                 Pace::Storm(moments)
             }
@@ -104,6 +108,7 @@ impl Workload {
         Self {
             phase: Phase::Connect,
             users: plan.users,
+            devices: plan.devices,
             pace,
             zipf,
             new_share: plan.new_share,
@@ -166,7 +171,10 @@ impl Workload {
             // Every arrival that belongs to the time is awaited, however late its reply.
             Pace::Rate(rate) => Some((time * rate).max(1.0) as u64),
             Pace::Ramp(from, to, _) => Some((time * (from + to) / 2.0).max(1.0) as u64),
-            Pace::Storm(_) => self.users.known().map(u64::from),
+            Pace::Storm(_) => self
+                .users
+                .known()
+                .map(|count| u64::from(count * self.devices)),
         }
     }
 
@@ -265,8 +273,11 @@ impl Workload {
         let wrong = self.phase != Phase::Preload
             && self.wrong_share > 0.0
             && self.rng.share() < self.wrong_share;
+        // Only a storm has several devices. Those of one user follow each other, so their placements race.
+        let client = self.user();
         Login {
-            user: self.user(),
+            user: client / self.devices,
+            device: (client % self.devices) as u8,
             start,
             tried: 0,
             wrong,
@@ -278,6 +289,7 @@ impl Workload {
     pub(crate) fn reconnect(&mut self, user: u32, since: u64, due: u64) {
         let login = Login {
             user,
+            device: 0,
             start: since,
             tried: 0,
             wrong: false,

@@ -142,7 +142,9 @@ fn a_command_runs_during_the_watch_and_results_are_drawn_and_merged() {
     assert!(read("a.hgrm").contains("Percentile"));
 
     let one = loadgen::Saved::read(&path("a.json")).unwrap();
-    let (sum, _) = loadgen::merge(&[one.clone(), one.clone()]).unwrap();
+    let mut other = one.clone();
+    other.json["machine"] = "another".into();
+    let (sum, _) = loadgen::merge(&[one.clone(), other]).unwrap();
     for count in ["/sessions/most", "/sessions/pauses/latency/count"] {
         let of = |json: &serde_json::Value| json.pointer(count).unwrap().as_u64().unwrap();
         assert_eq!(of(&sum), 2 * of(&one.json), "{count}");

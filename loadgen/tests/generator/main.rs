@@ -5,6 +5,9 @@ mod command;
 mod cut_short;
 /// Without the feature there is no --picture.
 #[cfg(feature = "pictures")]
+mod deliveries;
+/// Without the feature there is no --picture.
+#[cfg(feature = "pictures")]
 mod files;
 mod held;
 mod mail;
@@ -26,6 +29,8 @@ mod scripted;
 #[cfg(feature = "pictures")]
 mod several;
 mod standstill;
+#[cfg(feature = "pictures")]
+mod store;
 mod threads;
 mod with_stub;
 mod wrong_replies;

@@ -65,7 +65,10 @@ fn a_frozen_backend_is_an_outage_of_its_users_for_its_time() {
         picture.contains("Users in service over time") && picture.contains("3 hit, 0 never back")
     );
 
-    let table = mocks.loadgen(0, "merge a.json a.json --json sum.json");
+    let mut other = mocks.json("a.json");
+    other["machine"] = "another".into();
+    std::fs::write(mocks.path("b.json"), other.to_string()).unwrap();
+    let table = mocks.loadgen(0, "merge a.json b.json --json sum.json");
     assert!(table.contains("6, of whom 0 never got back"), "{table}");
     assert_eq!(in_service(&mocks.json("sum.json")).iter().min(), Some(&18));
 }

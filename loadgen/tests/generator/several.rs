@@ -190,7 +190,7 @@ fn the_highest_rate_that_holds_is_found() {
     let parts = [
         "holds",
         "fails: ",
-        " errors",
+        " temporary failure",
         "the highest rate that held: ",
     ];
     says(&found, 0, &parts);

@@ -93,7 +93,12 @@ fn items(text: &str) -> Vec<(String, String)> {
             _ => false,
         };
         if let Some((name, rest)) = line.split_once(':').filter(|_| indent == 0) {
-            section = name.to_owned();
+            section = if name.ends_with(" options") {
+                "Options"
+            } else {
+                name
+            }
+            .to_owned();
             if !rest.is_empty() {
                 items.push((section.clone(), rest.trim().to_owned()));
             }

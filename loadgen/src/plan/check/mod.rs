@@ -1,5 +1,7 @@
 //! Contradictions in a plan, found before anything is done.
 
+mod mail;
+
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -23,9 +25,9 @@ fn wrong(setting: &'static str, problem: String, right: &'static str) -> Result<
 }
 
 impl Plan {
-    /// Whether mail sessions are made, rather than lookups.
+    /// Whether the targets are mail servers or proxies, rather than directors.
     pub fn is_mail(&self) -> bool {
-        matches!(self.targets.first(), Some(Target::Mail(_)))
+        self.targets.first().and_then(Target::security).is_some()
     }
 
     /// Whether replies are to say which backend a user is on.
@@ -54,6 +56,11 @@ impl Plan {
         )?;
         self.check_targets()?;
         self.check_users()?;
+        if self.is_mixed_day() {
+            return self.check_mixed_day();
+        }
+        self.check_devices()?;
+        self.check_mail()?;
         self.check_amount()?;
         self.check_load()?;
         self.check_session()?;
@@ -105,7 +112,7 @@ impl Plan {
         let Some(slow_after) = self.session.recovery else {
             return Ok(());
         };
-        if !self.is_mail()
+        if !self.has_sessions()
             || !self.session.hold.is_zero()
             || self.users.known().is_none()
             || self.new_share > 0.0
@@ -137,7 +144,10 @@ impl Plan {
 
     fn check_targets(&self) -> Result<(), Error> {
         let count = self.targets.len();
-        if count == 0 || count > MAX_TARGETS || count > self.connections as usize {
+        if count == 0
+            || count > MAX_TARGETS
+            || (count > self.connections as usize && !self.is_mixed_day())
+        {
             return wrong(
                 "--target",
                 format!(
@@ -148,7 +158,7 @@ impl Plan {
                 "1 to 64, and a connection for each",
             );
         }
-        let is_mail = |target: &Target| matches!(target, Target::Mail(_));
+        let is_mail = |target: &Target| target.security().is_some();
         if self.targets.iter().any(is_mail) && !self.targets.iter().all(is_mail) {
             return wrong(
                 "--target",
@@ -173,12 +183,11 @@ impl Plan {
                 );
             }
         }
-        let printable = |byte: u8| byte.is_ascii_graphic() || byte == b' ';
-        if !self.password.bytes().all(printable) || self.password.len() > 256 {
+        if self.password.contains(char::is_control) || self.password.len() > 256 {
             return wrong(
                 "--password",
                 "it cannot be sent by every protocol".to_owned(),
-                "at most 256 printable ASCII characters",
+                "at most 256 bytes, without control characters",
             );
         }
         if let Some(accounts) = &self.accounts {
@@ -222,7 +231,11 @@ impl Plan {
                     "--users: only known users can reconnect",
                 );
             };
-            within("--users", count.into(), MAX_STORM.into())?;
+            within(
+                "--users",
+                u64::from(count) * u64::from(self.devices),
+                MAX_STORM.into(),
+            )?;
             if time > self.time_limit || self.new_share > 0.0 {
                 return wrong(
                     "--storm",
@@ -274,11 +287,8 @@ impl Plan {
 
     /// Whether some target has TLS.
     pub(crate) fn has_tls(&self) -> bool {
-        let secured = |target: &Target| match target {
-            Target::Mail(mail) => mail.security != Security::Plain,
-            _ => false,
-        };
-        self.targets.iter().any(secured)
+        let mut securities = self.targets.iter().filter_map(Target::security);
+        securities.any(|security| security != Security::Plain)
     }
 
     fn check_commands(&self) -> Result<(), Error> {
@@ -314,10 +324,14 @@ impl Plan {
             let problem = "it watches the mail sessions of a storm".to_owned();
             return wrong("--watch", problem, "a mail target, with --storm");
         };
-        if count != self.connections {
+        if count * self.devices != self.connections {
             let connections = counted(self.connections, "connection");
             let problem = format!("{} for {connections}", counted(count, "user"));
-            return wrong("--watch", problem, "as many --users as --connections");
+            return wrong(
+                "--watch",
+                problem,
+                "as many --connections as --users have --devices",
+            );
         }
         if watch.is_zero() || within + watch >= self.time_limit {
             let problem = format!("{watch:?} after a storm of {within:?}");
