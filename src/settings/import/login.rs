@@ -101,6 +101,7 @@ pub(super) fn import(import: &mut Import<'_>) -> Access {
             setting(import, ours, &set);
         }
     }
+    names::import_domainless_names(import);
     let plain_networks = webmail::import(import);
     let applies = |text: &str| !needs_certificate || text != CLIENT_CERTIFICATES;
     for (key, values, text) in NOTICES {

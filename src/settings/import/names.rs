@@ -1,8 +1,11 @@
 //! How Dovecot's auth changes user names. Login processes look up the name that auth has made, so a Homing that
 //! hashed the typed name would choose another backend.
 
+use homing_core::user_hash::Template;
+
 use super::conf::{Section, Set};
 use super::{Import, NoteKind};
+use crate::key;
 
 pub(super) const FORMAT: &str = "auth_username_format";
 /// Settings that change names whenever they have a value.
@@ -30,6 +33,29 @@ const WITHOUT_DOMAIN: [&str; 5] = [
 pub(super) fn lose_their_domain(root: &Section) -> bool {
     let format = root.settings.get(FORMAT);
     format.is_some_and(|set| is_one_of(&WITHOUT_DOMAIN, set))
+}
+
+/// Says what a name without a domain means, where Dovecot's settings tell. Call it after the other settings for names.
+pub(super) fn import_domainless_names(import: &mut Import<'_>) {
+    let has_default_domain = import
+        .settings
+        .iter()
+        .any(|(name, _)| *name == key::auth_default_domain.name);
+    let template = import
+        .root
+        .peek("director_username_hash")
+        .map(|text| Template::parse(text, &|_| None));
+    let ignores_domain = matches!(template, Some(Ok(template)) if !template.hashes_domain());
+    if lose_their_domain(import.root) {
+        // They are the only names that auth returns.
+        import
+            .settings
+            .push((key::distinct_domainless_names.name, "true".to_owned()));
+    } else if !has_default_domain && !ignores_domain {
+        let text = "user names without a domain are refused. If you have any, set auth_default_domain or \
+                    distinct_domainless_names: docs/guides/user-names.md#names-without-a-domain";
+        import.note(NoteKind::Notice, text);
+    }
 }
 
 /// A setting by which auth gives a user another hash than Homing would.

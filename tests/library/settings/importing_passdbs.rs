@@ -185,8 +185,27 @@ fn a_default_domain_that_the_format_removes_is_not_imported() {
     ] {
         let lines = format!("auth_default_realm = example.org;auth_username_format = {format}");
         let imported = imported(DIRECTOR, &format!("{OPEN_23}{lines}"));
-        assert_eq!(load(&imported.toml).settings.auth_default_domain, domain);
+        let settings = load(&imported.toml).settings;
+        assert_eq!(settings.auth_default_domain, domain);
+        assert_eq!(settings.distinct_domainless_names, domain.is_empty());
         assert_eq!(mail_auth(&imported), MailAuth::Dovecot, "{format}");
+    }
+}
+
+#[test]
+fn a_note_asks_what_names_without_a_domain_mean_unless_dovecot_says_it() {
+    for (line, is_asked) in [
+        ("", true),
+        ("auth_username_format = %Ln", false),
+        ("auth_default_realm = example.org", false),
+        ("director_username_hash = %Ln", false),
+    ] {
+        let imported = imported(DIRECTOR, &format!("{OPEN_23}{line}"));
+        assert_eq!(
+            imported.toml.contains("names without a domain"),
+            is_asked,
+            "{line}"
+        );
     }
 }
 
