@@ -117,8 +117,9 @@ declare_settings! {
     /// How long a response from kick_service may take; then its connection is closed and the kick counts as failed.
     kick_timeout: Duration = "10 s", Live, range(1, 3600);
 
-    /// How long a move may take, flush script included and director_user_kick_delay not: then the user may log
-    /// in, even if old sessions are left. The same at all proxies of a ring; Dovecot's directors have 30 s.
+    /// How long a move may take, flush script included and director_user_kick_delay not. Without director_fencing the
+    /// user may then log in, even if old sessions are left. The same at all proxies of a ring; Dovecot's directors have
+    /// 30 s.
     move_timeout: Duration = "30 s", Live, range(5, 3600);
 
     /// Users moved at a time by one flush, unless the command says otherwise. Users who wait to leave a backend that is
