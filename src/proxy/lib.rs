@@ -566,6 +566,7 @@ fn start_workers(
     let balance = Arc::new(Balance::new(last.thread, limit.unwrap_or_default())?);
     last.proxy.counts.timer.prepare(last.thread);
     last.proxy.counts.queue_timer.prepare(last.thread);
+    last.proxy.counts.delivery_timer.prepare(last.thread);
     if let Some(limit) = limit {
         last.proxy.host_limits.note_session_limit(limit);
     }

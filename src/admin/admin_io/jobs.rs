@@ -160,7 +160,14 @@ impl Jobs {
                 };
                 let logins = daemon.mail.counts.timer.read(core);
                 let queued = daemon.mail.counts.queue_timer.read(core);
-                let rows = rows::histograms(cores.count() as u64, &counted, &logins, &queued);
+                let deliveries = daemon.mail.counts.delivery_timer.read(core);
+                let rows = rows::histograms(
+                    cores.count() as u64,
+                    &counted,
+                    &logins,
+                    &queued,
+                    deliveries.as_ref(),
+                );
                 Message::Counted(ticket, rows)
             });
             self.asks += usize::from(begun);

@@ -147,7 +147,7 @@ views! {
             ("remove_others", "true: remove backends that are not in the dump."),
         ]).body(schema::<Dump>).body_max(DUMP_MAX);
     Histograms: Get "/api/v1/histograms" -> Json(schema::<doc::Histograms>), overview::histograms,
-        "How long logins and lookups took, since the start.",
+        "How long logins, deliveries and lookups took, since the start.",
         .query(&[
             ("core", "Only those of this serving core, from 0 on."),
             ("counts", "true: with the counts of each step, of which differences can be taken."),

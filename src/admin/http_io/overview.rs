@@ -80,7 +80,14 @@ pub(super) async fn histograms(call: Call) -> Answer {
     };
     let logins = call.app.daemon.mail.counts.timer.read(core);
     let queued = call.app.daemon.mail.counts.queue_timer.read(core);
-    json(&doc::Histograms::of(&sum, &logins, &queued, counts))
+    let deliveries = call.app.daemon.mail.counts.delivery_timer.read(core);
+    json(&doc::Histograms::of(
+        &sum,
+        &logins,
+        &queued,
+        deliveries.as_ref(),
+        counts,
+    ))
 }
 
 pub(super) async fn settings(call: Call) -> Answer {

@@ -178,7 +178,7 @@ pub struct Hash {
     pub next: Option<String>,
 }
 
-/// How long lookups and logins took.
+/// How long lookups, logins and deliveries took.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Histograms {
     /// Lookups that did not wait, by socket.
@@ -189,11 +189,19 @@ pub struct Histograms {
     pub logins: Vec<Quantiles>,
     /// The time of logins in Homing's queues, by protocol, without the delays for wrong passwords.
     pub queues: Vec<Quantiles>,
+    /// Acknowledged deliveries, for each recipient: from RCPT to the backend's reply to the message.
+    pub deliveries: Vec<Quantiles>,
 }
 
 impl Histograms {
     /// The histograms of one serving core or of all. `counts`: whether every step is told.
-    pub fn of(stats: &Stats, logins: &LoginTimes, queued: &LoginTimes, counts: bool) -> Histograms {
+    pub fn of(
+        stats: &Stats,
+        logins: &LoginTimes,
+        queued: &LoginTimes,
+        deliveries: Option<&Histogram<u64>>,
+        counts: bool,
+    ) -> Histograms {
         let latency = Socket::ALL.iter().zip(&stats.latency);
         let delay = DelayReason::ALL.iter().zip(&stats.delay);
         let by_protocol = |times: &LoginTimes| {
@@ -207,6 +215,9 @@ impl Histograms {
         Histograms {
             logins: by_protocol(logins),
             queues: by_protocol(queued),
+            deliveries: Vec::from_iter(
+                deliveries.map(|times| Quantiles::of("lmtp".to_owned(), times, counts)),
+            ),
             latency: latency
                 .map(|(of, it)| Quantiles::of(of.name().to_owned(), it, counts))
                 .collect(),
@@ -220,7 +231,7 @@ impl Histograms {
 /// A distribution of times since the start.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Quantiles {
-    /// Which lookups or logins.
+    /// Which lookups, logins or deliveries.
     pub of: String,
     /// How many there were.
     pub count: u64,

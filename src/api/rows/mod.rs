@@ -82,6 +82,7 @@ pub fn histograms(
     counted: &Counted,
     logins: &LoginTimes,
     queued: &LoginTimes,
+    deliveries: Option<&Histogram<u64>>,
 ) -> Vec<HistogramRow> {
     let cores = HistogramRow::Cores {
         total,
@@ -109,6 +110,7 @@ pub fn histograms(
         .chain(delays)
         .chain(protocols)
         .chain(queues)
+        .chain(deliveries.map(|times| counts("request", "lmtp".to_owned(), times)))
         .collect()
 }
 

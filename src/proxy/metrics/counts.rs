@@ -10,7 +10,7 @@ use homing_mail::capability_probe::Trust;
 use homing_mail::log::{BackendFailureKind, Cause, Event};
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::metrics::login_times::LoginTimer;
+use crate::metrics::login_times::{LoginTimer, Timer};
 use crate::metrics::recent_times::RecentTimes;
 use crate::registry::SessionIndex;
 use crate::shared_map::SharedMap;
@@ -35,7 +35,7 @@ const LOGIN_BOUNDS: [f64; 13] = [
     0.001, 0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0,
 ];
 
-/// Bounds of the buckets of the time in queues, in seconds: up to the time at which clients give up.
+/// Bounds of the buckets of deliveries and of the time in queues, in seconds: up to the time at which clients give up.
 const QUEUE_BOUNDS: [f64; 11] = [0.001, 0.01, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0, 30.0];
 
 /// Counts of logins by protocol and result.
@@ -100,6 +100,8 @@ pub struct Counts {
     pub timer: LoginTimer,
     /// How long logins waited in the proxy's queues, whatever their result.
     pub queue_timer: LoginTimer,
+    /// How long acknowledged deliveries by LMTP took, for each recipient.
+    pub delivery_timer: Timer,
     stripes: [CachePadded<Mutex<Counters>>; STRIPES],
     loads: Mutex<BTreeMap<usize, ThreadLoad>>,
     trust: Mutex<BTreeMap<BackendId, Trust>>,
@@ -290,6 +292,7 @@ impl Counts {
 
     pub(crate) fn write_metrics(&self, out: &mut Exposition) {
         self.write_logins(out);
+        self.write_deliveries(out);
         self.write_load(out);
         self.write_backends(out);
         self.write_timeouts(out);
@@ -355,6 +358,18 @@ impl Counts {
                 ],
                 count,
             );
+        }
+    }
+
+    fn write_deliveries(&self, out: &mut Exposition) {
+        let help = "Acknowledged deliveries, for each recipient: from RCPT to the backend's reply to the message.";
+        out.family(
+            "homing_lmtp_delivery_duration_seconds",
+            Kind::Histogram,
+            help,
+        );
+        if let Some(nanos) = self.delivery_timer.read(None) {
+            out.durations(&[], &nanos, &QUEUE_BOUNDS);
         }
     }
 

@@ -1,9 +1,10 @@
-//! How long logins take, for each thread and protocol. A login costs one atomic addition: no lock and no allocation.
+//! How long logins and deliveries take, for each thread. Each costs one atomic addition: no lock and no allocation.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use hdrhistogram::Histogram;
 use homing_core::stats::{self, LONGEST_NANOS, LoginTimes};
 use homing_mail::Protocol;
 use homing_os::clock;
@@ -23,43 +24,58 @@ fn nanos_of(step: usize) -> u64 {
     ((step - (shift << STEP_BITS)) as u64) << shift
 }
 
-/// The counts of each step, by thread and then by protocol.
+/// One histogram. Each thread has its own counts of the steps.
 #[derive(Debug, Default)]
-pub struct LoginTimer(OnceLock<Vec<[Box<[AtomicU64]>; Protocol::ALL.len()]>>);
+pub struct Timer(OnceLock<Vec<Box<[AtomicU64]>>>);
 
-impl LoginTimer {
+impl Timer {
     /// Makes room for this many threads, before they start. Only the first call counts.
     pub(crate) fn prepare(&self, threads: usize) {
         let steps = |_| (0..STEPS).map(|_| AtomicU64::new(0)).collect();
-        self.0
-            .get_or_init(|| (0..threads).map(|_| Protocol::ALL.map(steps)).collect());
+        self.0.get_or_init(|| (0..threads).map(steps).collect());
+    }
+
+    pub(crate) fn record(&self, thread: usize, took: Duration) {
+        let step = step_of(clock::nanos(took).min(LONGEST_NANOS));
+        if let Some(own) = self.0.get().and_then(|all| all.get(thread)) {
+            own[step].fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// The times since the start at the thread of one core, or at all. `None`: no mail is served.
+    pub fn read(&self, core: Option<usize>) -> Option<Histogram<u64>> {
+        let threads = self.0.get().filter(|threads| !threads.is_empty())?;
+        let mut histogram = stats::histogram();
+        let chosen = threads.iter().enumerate();
+        for (_, own) in chosen.filter(|(at, _)| core.is_none_or(|core| core == *at)) {
+            let counts = own.iter().map(|it| it.load(Ordering::Relaxed)).enumerate();
+            for (step, count) in counts.filter(|(_, count)| *count > 0) {
+                histogram.saturating_record_n(nanos_of(step), count);
+            }
+        }
+        Some(histogram)
+    }
+}
+
+/// A histogram for each protocol of logins.
+#[derive(Debug, Default)]
+pub struct LoginTimer([Timer; Protocol::ALL.len()]);
+
+impl LoginTimer {
+    pub(crate) fn prepare(&self, threads: usize) {
+        self.0.iter().for_each(|timer| timer.prepare(threads));
     }
 
     /// Records the time of one login.
     pub(crate) fn record(&self, thread: usize, protocol: Protocol, took: Duration) {
-        let step = step_of(clock::nanos(took).min(LONGEST_NANOS));
-        if let Some(own) = self.0.get().and_then(|all| all.get(thread)) {
-            own[protocol as usize][step].fetch_add(1, Ordering::Relaxed);
-        }
+        self.0[protocol as usize].record(thread, took);
     }
 
     /// The times since the start at the thread of one core, or at all.
     pub fn read(&self, core: Option<usize>) -> LoginTimes {
-        let threads = self.0.get().map_or(&[][..], Vec::as_slice);
-        let of = |protocol: Protocol| {
-            let mut histogram = stats::histogram();
-            let chosen = threads.iter().enumerate();
-            for (_, own) in chosen.filter(|(at, _)| core.is_none_or(|core| core == *at)) {
-                let counts = own[protocol as usize].iter();
-                let counts = counts.map(|it| it.load(Ordering::Relaxed)).enumerate();
-                for (step, count) in counts.filter(|(_, count)| *count > 0) {
-                    histogram.saturating_record_n(nanos_of(step), count);
-                }
-            }
-            (protocol.name(), histogram)
-        };
-        let served = Protocol::ALL.into_iter().filter(|_| !threads.is_empty());
-        served.map(of).collect()
+        let of =
+            |protocol: Protocol| Some((protocol.name(), self.0[protocol as usize].read(core)?));
+        Protocol::ALL.into_iter().filter_map(of).collect()
     }
 }
 

@@ -1,5 +1,7 @@
 //! What operators see of deliveries and commands: their traffic, the last deliveries, the verdict, and traces.
 
+use std::time::Duration;
+
 use homing_core::outcomes::Attempt;
 use homing_mail::routed::{FailureSource, Outcome, RoutedProtocol};
 use homing_os::clock;
@@ -171,6 +173,12 @@ impl Client {
         let party = match (outcome, hold.held()) {
             (Outcome::Ok, Some(held)) if protocol == RoutedProtocol::Lmtp => {
                 counts.deliveries = 1;
+                let took = Duration::from_nanos(env.now.since(hold.began));
+                env.link
+                    .proxy
+                    .counts
+                    .delivery_timer
+                    .record(env.link.thread, took);
                 Party::of_session(&held.session.live().about)
             }
             (Outcome::Ok, _) => return,

@@ -10,7 +10,7 @@ use crate::process::rig::lmtp_backend::{
     Fault, LmtpBackend, codes, connect, deliver, envelope, hang, hello, lmtp_tier, send,
     wait_metric,
 };
-use crate::process::rig::stage::{give, metric};
+use crate::process::rig::stage::{give, list, metric};
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::{SOON, wait_until};
 use homing_kit::tier::Tier;
@@ -46,6 +46,21 @@ fn deliver_until(tier: &Tier<LmtpBackend>, client: &mut Client, counter: &str) -
         count(tier, counter) > before
     });
     count(tier, counter)
+}
+
+#[test]
+fn the_histogram_has_each_acknowledged_delivery() {
+    let tier = lmtp_tier(1).start();
+    let mut client = connect(&tier);
+    (0..3).for_each(|_| deliver_once(&tier, &mut client));
+    wait_until("the histogram has all", || {
+        let rows = list(&tier.proxies[0], &["histogram", "lmtp"]);
+        rows[0]["count"] == 3 && rows[0]["p50"].as_u64() > Some(1000)
+    });
+    assert_eq!(
+        count(&tier, "homing_lmtp_delivery_duration_seconds_count"),
+        3
+    );
 }
 
 #[test]

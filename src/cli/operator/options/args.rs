@@ -66,7 +66,7 @@ pub(crate) enum OperatorCommand {
     /// Explain a user's backend, and show the user's failed logins.
     #[command(hide = true)]
     Why(WhyArgs),
-    /// Show how long logins and lookups took, and how long lookups waited for what.
+    /// Show how long logins, deliveries and lookups took, and how long lookups waited for what.
     #[command(hide = true)]
     Histogram(HistogramArgs),
 }

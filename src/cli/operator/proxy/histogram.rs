@@ -1,4 +1,4 @@
-//! How long logins and lookups took, and how long lookups waited for what: the proxy counts it on every core.
+//! How long logins, deliveries and lookups took, and how long lookups waited for what, as each core counts it.
 
 use std::thread;
 use std::time::Duration;

@@ -6,7 +6,7 @@
 //! | `requests` | commands that are one typed request: `ban`, `leave`, `proxy resume`, `failover`, `failback` |
 //! | `maintenance` | whether a proxy can stop, and its drain |
 //! | `process` | reloads and upgrades |
-//! | `histogram` | how long logins and lookups took |
+//! | `histogram` | how long logins, deliveries and lookups took |
 //! | `sandbox` | which layers of the sandbox are in force |
 //! | `trust` | what `homing check` asks a running proxy |
 
