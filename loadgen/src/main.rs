@@ -260,6 +260,9 @@ fn search(arguments: &Run) -> Result<u8, Error> {
         None if is_stopped => print(&"stopped before a rate held"),
         None => print(&"no rate held"),
     }
+    if is_stopped && plan.is_mixed_day() {
+        print(&"the test mails of the last run remain in the mailboxes, with the header X-Loadgen");
+    }
     if let Some(best) = &best {
         files.write(&best.report)?;
     }

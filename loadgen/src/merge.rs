@@ -85,6 +85,13 @@ impl fmt::Display for Merged<'_> {
             let value = micros(number(&format!("/latency/{field}")));
             writeln!(f, "latency {name:<7} {value}")?;
         }
+        if self.0["deliveries"].is_object() {
+            let (mails, rate) = (
+                count("/deliveries/lookups"),
+                number("/deliveries/per_second"),
+            );
+            writeln!(f, "mails           {mails}, {rate:.1} a second")?;
+        }
         for (_, group) in all_groups(self.0) {
             let indent = match group["by"].as_str() {
                 Some("phase") => "  ",

@@ -15,7 +15,9 @@ impl Refusals {
     pub(crate) fn note(&mut self, reply: &[u8]) {
         let reply = reply[..reply.len().min(MAX_BYTES)].trim_ascii_end();
         let kind = reply.iter().copied().filter(|byte| !byte.is_ascii_digit());
-        self.keep(kind.collect(), || reply.escape_ascii().to_string());
+        self.keep(kind.collect(), || {
+            reply.escape_ascii().to_string().replace("\\'", "'")
+        });
     }
 
     /// Adds those of another thread.

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use crate::ended::Ended;
 use crate::error::Error;
 use crate::objective::FailIf;
 use crate::plan::{Amount, Load, Plan, Users};
@@ -102,8 +103,12 @@ impl Bounds {
             (None, Some(failed)) => failed / 2.0,
             (None, None) => return None,
         };
-        // For people; below a hundred that could be a rate that was tried.
-        let next = if next < 100.0 { next } else { next.round() };
+        // For people. Below a hundred a whole number could be a rate that was tried.
+        let next = if next < 100.0 {
+            (next * 100.0).round() / 100.0
+        } else {
+            next.round()
+        };
         RATES.contains(&next).then_some(next)
     }
 }
@@ -112,7 +117,7 @@ impl Bounds {
 /// `each` gets every run.
 ///
 /// The answer is the run with the highest rate that held, or else the last one. Its report has all rates that were
-/// tried. `None`: the search was stopped in its first run.
+/// tried, and is partial if the search was stopped. `None`: the search was stopped in its first run.
 pub fn search(
     plan: &Plan,
     conditions: &[FailIf],
@@ -160,7 +165,10 @@ pub fn search(
     }
     tried.sort_by(|one, other| one.rate.total_cmp(&other.rate));
     if let Some(best) = &mut best {
-        best.report.passed &= best.failures.is_empty();
+        if stop.load(Ordering::Relaxed) {
+            (best.report.complete, best.report.ended) = (false, Ended::Interrupted);
+        }
+        best.report.passed &= best.failures.is_empty() && best.report.complete;
         best.report.search = tried;
     }
     Ok(best)

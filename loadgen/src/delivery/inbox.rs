@@ -145,13 +145,16 @@ impl InboxReader {
             b"+" if self.state == State::StartIdle => self.idle(out),
             b"m" if first_word(rest).0.eq_ignore_ascii_case(b"OK") => self.proceed(out),
             b"m" => {
-                // A server without IDLE: the session is held in silence.
-                let lacks_idle = self.state == State::StartIdle && !self.is_watching;
                 self.state = State::Done;
-                Some(if lacks_idle {
-                    InboxEvent::Settled
-                } else {
+                Some(InboxEvent::Refused)
+            }
+            // A server without IDLE: the session is held in silence.
+            b"d" if self.state == State::StartIdle => {
+                self.state = State::Done;
+                Some(if self.is_watching {
                     InboxEvent::Refused
+                } else {
+                    InboxEvent::Settled
                 })
             }
             _ => None,
@@ -461,6 +464,14 @@ mod tests {
             (arrivals.found, arrivals.deleted, arrivals.total_faults()),
             (1, 1, 0)
         );
+    }
+
+    #[test]
+    fn a_server_without_idle_owes_no_notice() {
+        let mut session = Session::open(Purpose::Watch, "d IDLE\r\n");
+        session.expect("d BAD unknown", 0, Some(InboxEvent::Settled), "");
+        session.deliver(0);
+        assert!(!session.ledger.awaits_mail() && !session.reader.is_idling());
     }
 
     #[test]

@@ -34,7 +34,10 @@ impl Arrivals {
     /// The counts that fail a run, each with what it means.
     pub fn faults(&self) -> [(&'static str, u64); 5] {
         [
-            ("acknowledged mails that never appeared", self.missing),
+            (
+                "acknowledged mails missing from their mailbox",
+                self.missing,
+            ),
             ("mails that appeared twice", self.duplicated),
             ("mails in another user's mailbox", self.misdelivered),
             (
@@ -43,6 +46,12 @@ impl Arrivals {
             ),
             ("mails whose mailbox could not be checked", self.unchecked),
         ]
+    }
+
+    /// Whether mails of the run are, or may be, still in the mailboxes.
+    pub fn has_leftovers(&self) -> bool {
+        let seen = self.found + 2 * self.duplicated + self.misdelivered + self.unacknowledged;
+        self.unchecked > 0 || self.deleted < seen
     }
 
     /// The sum of the faults.

@@ -13,7 +13,7 @@ use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, HandshakeKind};
 
-use socket2::{Domain, Socket, Type};
+use socket2::{Domain, SockRef, Socket, Type};
 
 use super::tickets::Tickets;
 use crate::error::Error;
@@ -183,7 +183,9 @@ impl Transport {
                     0 => return Ok(false),
                     count => Ok(count),
                 },
-                None => self.stream.write_vectored(rest),
+                None => {
+                    SockRef::from(&self.stream).send_vectored_with_flags(rest, libc::MSG_NOSIGNAL)
+                }
             };
             match taken {
                 Ok(count) => {

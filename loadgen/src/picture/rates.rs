@@ -123,6 +123,10 @@ fn workload(result: &Value) -> String {
                 .map(|mean| format!("{} bytes a mail", grouped(mean))),
         );
     }
+    parts.extend(
+        count(&plan["mail"]["recipients"], "recipients")
+            .filter(|_| plan["mail"]["recipients"] != 1),
+    );
     let length = Duration::deserialize(&plan["session"]["watch"])
         .or_else(|_| Duration::deserialize(&plan["amount"]["time"]));
     parts.extend(length.map(|length| format!("{length:?} a run")));

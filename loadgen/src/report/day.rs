@@ -15,6 +15,9 @@ impl Report {
         self.plan = plan.clone();
         self.passed &= deliveries.as_ref().is_some_and(Self::passed);
         self.deliveries = deliveries.map(Box::new);
+        if let Some(deliveries) = &mut self.deliveries {
+            deliveries.notes.retain(|note| !self.notes.contains(note));
+        }
         if self.request(Request::Notice).is_none() {
             let note =
                 "no session in IDLE was told of a mail, so the time of a notice is not measured";
@@ -46,8 +49,9 @@ impl Report {
             "mails           {count} in {:.2} s, {rate:.1} a second",
             deliveries.seconds
         )?;
+        write_percentiles(f, "delivery", &deliveries.latency)?;
         for group in deliveries.requests() {
-            write_percentiles(f, &group.name, &group.latency)?;
+            write_percentiles(f, &format!("  {}", group.name), &group.latency)?;
         }
         if let Some(target) = &deliveries.target {
             writeln!(
@@ -71,7 +75,10 @@ impl Report {
             None => {}
         }
         if let Some(problem) = &self.check_failure {
-            writeln!(f, "ERROR the check of the mailboxes has failed: {problem}")?;
+            writeln!(
+                f,
+                "ERROR checking the mailboxes or deleting has failed: {problem}"
+            )?;
         }
         let deliveries = self.deliveries.as_ref();
         deliveries.map_or(Ok(()), |deliveries| {
@@ -82,11 +89,21 @@ impl Report {
 
 impl fmt::Display for Arrivals {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [found, all, deleted] = [self.found, self.acknowledged, self.deleted].map(grouped);
-        writeln!(
-            f,
-            "in their mailbox exactly once: {found} of {all} acknowledged mails; {deleted} deleted"
-        )?;
+        let checked = self.acknowledged.saturating_sub(self.unchecked);
+        if checked > 0 {
+            let [found, all, deleted] = [self.found, checked, self.deleted].map(grouped);
+            writeln!(
+                f,
+                "in their mailbox exactly once: {found} of {all} acknowledged mails; {deleted} deleted"
+            )?;
+        }
+        if self.has_leftovers() {
+            writeln!(
+                f,
+                "test mails remain in the mailboxes, with the header X-Loadgen. --delete needs a run that ends, and \
+                 a server with UIDPLUS"
+            )?;
+        }
         if self.unacknowledged > 0 {
             let count = grouped(self.unacknowledged);
             writeln!(

@@ -208,6 +208,11 @@ impl Report {
             "generator CPU   {cpu_us_per_lookup:.3} µs a {unit}, {share:.0} % of a CPU, {}",
             counted(self.plan.threads, "thread")
         )?;
+        self.write_bottleneck(f)
+    }
+
+    pub(super) fn write_bottleneck(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let unit = self.plan.unit();
         if let Some(late) = &self.generator.late {
             writeln!(
                 f,
@@ -217,11 +222,6 @@ impl Report {
                 micros(late.max)
             )?;
         }
-        self.write_bottleneck(f)
-    }
-
-    pub(super) fn write_bottleneck(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let unit = self.plan.unit();
         if self.generator.held_back > 0 {
             let count = grouped(self.generator.held_back);
             let what = match self.plan.lifetime {
@@ -251,7 +251,7 @@ impl Report {
             Bottleneck::Generator => {
                 writeln!(
                     f,
-                    "                the GENERATOR was the bottleneck, not the target"
+                    "                the GENERATOR was the bottleneck, not the target, for these {unit}s"
                 )
             }
             Bottleneck::Machine => writeln!(

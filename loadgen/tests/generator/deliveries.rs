@@ -137,7 +137,8 @@ fn a_mixed_day_has_a_histogram_of_each_request_in_each_output() {
     ] {
         assert_eq!(group(run, name)["latency"]["count"], count, "{name}");
         assert!(
-            said.contains(&format!("\n{name:<15} p50")),
+            said.lines()
+                .any(|line| line.split_whitespace().take(2).eq([name, "p50"])),
             "{name}: {said}"
         );
         assert!(
@@ -167,7 +168,7 @@ fn each_fault_of_a_store_fails_the_day() {
     let faults = [
         (
             Fault::Drop,
-            "ERROR acknowledged mails that never appeared: 1\n",
+            "ERROR acknowledged mails missing from their mailbox: 1\n",
         ),
         (Fault::Double, "ERROR mails that appeared twice: 1\n"),
         (
@@ -273,7 +274,7 @@ fn a_search_keeps_each_rate_for_the_sheet() {
         .iter()
         .map(|tried| &tried["rate"]);
     assert!(
-        rates.eq(&[1.5625, 3.125, 6.25, 12.5, 25.0, 50.0, 100.0]),
+        rates.eq(&[1.57, 3.13, 6.25, 12.5, 25.0, 50.0, 100.0]),
         "{}",
         result["search"]
     );
@@ -335,7 +336,23 @@ fn what_could_reach_other_mailboxes_or_does_nothing_is_refused() {
                 .contains("cannot be a recipient")
         );
     }
+    site.write_accounts("a@b c@d e@f A@b");
+    assert!(
+        site.loadgen(2, &format!("run {imap} {bare} {DAY}"))
+            .contains("listed twice")
+    );
     assert!(site.store.state.lock().senders.is_empty());
+    site.write_accounts("a@b c@d e@f g@h");
+    // It would outlast the test's time limit if the sessions were watched to the end.
+    let long_day = DAY.replace("0.2", "500");
+    let said = site.loadgen(
+        2,
+        &format!("run {imap} --target lmtp:127.0.0.1:1 {long_day}"),
+    );
+    assert!(
+        said.contains("cannot connect to the target 127.0.0.1:1"),
+        "{said}"
+    );
     site.write_accounts("unknown");
     let said = site.loadgen(1, &format!("run {lmtp} --lookups 3 --warm-up 0"));
     assert!(

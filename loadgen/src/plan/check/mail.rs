@@ -143,6 +143,21 @@ impl Plan {
             );
         }
         self.sessions_part().check()?;
-        self.deliveries_part().check()
+        self.deliveries_part().check()?;
+        self.check_distinct_mailboxes()
+    }
+
+    /// The mails of one line would count as misdelivered for the other.
+    fn check_distinct_mailboxes(&self) -> Result<(), Error> {
+        let (accounts, mut seen) = (self.recipient_accounts()?, ahash::HashSet::default());
+        let mut names = (0..self.users.known().unwrap_or(0)).map(|user| accounts.name(user));
+        match names.find(|name| !seen.insert(name.to_ascii_lowercase())) {
+            None => Ok(()),
+            Some(name) => wrong(
+                "--accounts",
+                format!("{:?} is listed twice", String::from_utf8_lossy(name)),
+                "each mailbox once in a mixed day",
+            ),
+        }
     }
 }

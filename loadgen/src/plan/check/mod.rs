@@ -202,7 +202,8 @@ impl Plan {
                         "the file has {}, more are wanted",
                         counted(accounts.len(), "user")
                     ),
-                    "--users up to that number, without --new-users and --new-share",
+                    "--users up to that number, without --new-users and --new-share. With --watch there is a user for each of \
+                     --connections, divided by --devices",
                 );
             }
         }
