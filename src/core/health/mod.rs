@@ -555,9 +555,10 @@ impl Health {
         }
     }
 
-    /// The connection on which a proxy spoke has ended.
+    /// The connection on which a proxy spoke has ended. If that proxy stops, the view shows it only a second later.
     pub fn lost(&mut self, from: MemberId) {
         self.votes.lost(from);
+        self.unsettled_at = self.now;
     }
 
     fn set_mark(&mut self, backend: BackendId, kind: Kind, now: Mono) {

@@ -254,6 +254,22 @@ fn a_step_of_a_slow_start_waits_for_a_settled_ring_but_not_for_ever() {
 }
 
 #[test]
+fn a_step_of_a_slow_start_waits_as_soon_as_the_votes_of_a_proxy_end() {
+    let mut world = coming_back(1, 40);
+    let is_reached = (0..60).any(|_| {
+        world.run(1);
+        world.weight(1) == 40
+    });
+    assert!(is_reached);
+    world.run(9);
+    world.nodes[0].health.lost(proxy(1));
+    world.run(2);
+    assert_eq!(world.weight(1), 40);
+    world.run(3);
+    assert_eq!(world.weight(1), 60);
+}
+
+#[test]
 fn a_weight_given_during_a_slow_start_is_the_operators_and_ends_it() {
     let mut world = coming_back(1, 40);
     world.run(15);
