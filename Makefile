@@ -298,9 +298,20 @@ bench-threads: ## a mass login at 64 serving cores, and the wake-ups for a lone 
 	python3 benches/threads.py $(if $(HOMING),--homing "$(HOMING)") $(if $(BESIDE),--beside "$(BESIDE)") \
 	    $(if $(ONLY),--only $(ONLY)) $(if $(RECORD),--record)
 
-# It fails if two threads take over 10 % more. With another program: make bench-loadgen LOADGEN=PROGRAM
-bench-loadgen: ## the generator's own CPU time for a login, with one thread and with two: three minutes
+# A part: make bench-day ONLY=controls. Other programs: HOMING=PROGRAM LOADGEN=PROGRAM. The manual's sheets: RECORD=1
+bench-day: ## loadgen's mixed day before real Dovecots through three proxies, and its controls: six minutes
+	sh tests/setup.sh
+	$(if $(HOMING),,$(DIST_BUILD) --bin homing)
 	$(if $(LOADGEN),,$(LOAD_BUILD))
+	python3 benches/mixed_day.py $(if $(HOMING),--homing "$(HOMING)") $(if $(LOADGEN),--loadgen "$(LOADGEN)") \
+	    $(if $(ONLY),--only "$(ONLY)") $(if $(RECORD),--record)
+
+# It fails if two threads take over 10 % more. Other programs: make bench-loadgen HOMING=PROGRAM LOADGEN=PROGRAM
+bench-loadgen: ## the generator's CPU time beside Homing's and smtp-source's, and with two threads: a quarter of an hour
+	sh tests/setup.sh
+	$(if $(HOMING),,$(DIST_BUILD) --bin homing)
+	$(if $(LOADGEN),,$(LOAD_BUILD))
+	python3 benches/loadgen_requests.py $(if $(HOMING),--homing "$(HOMING)") $(if $(LOADGEN),--loadgen "$(LOADGEN)")
 	python3 benches/loadgen_threads.py --rounds $(ROUNDS) $(if $(LOADGEN),--loadgen "$(LOADGEN)")
 
 # A part: make bench-certificates ONLY=homing,rsa,10000. Any build: HOMING=PROGRAM, with RECORD=1 for results.md

@@ -22,8 +22,8 @@ SECONDS = 3
 def microseconds(loadgen: pathlib.Path, target: str, threads: int) -> float:
     with tempfile.NamedTemporaryFile() as result:
         subprocess.run([loadgen, "run", f"--target={target}", f"--threads={threads}", "--connections=256", "--tls-any",
-                        "--backend-mark=backend=", "--warm-up=0.1", f"--seconds={SECONDS}", f"--interval={SECONDS}",
-                        f"--json={result.name}"], check=True, capture_output=True)
+                        "--no-mailbox", "--backend-mark=backend=", "--warm-up=0.1", f"--seconds={SECONDS}",
+                        f"--interval={SECONDS}", f"--json={result.name}"], check=True, capture_output=True)
         return float(json.load(result)["generator"]["cpu_us_per_lookup"])
 
 

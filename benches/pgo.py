@@ -55,11 +55,11 @@ def train_proxy(driver: str) -> None:
     homing = dataclasses.replace(proxy_rig.homing(HOMING), text=settings + proxy_rig.HOMING)
     for case in proxies.CASES:
         proxies.measure_case(case, 1, [homing], LOAD)
-    proxy_site.table([homing], set(), 1, LOAD)
+    proxy_site.table([homing], set(), 1, proxy_site.Programs(LOAD, proxy_rig.RELEASE / "loadgen"))
     homing = dataclasses.replace(homing, text=settings + proxy_deliveries.HOMING, ports=(proxy_deliveries.PORT,))
     for delivery in proxy_deliveries.CASES:
         with proxy_deliveries.backends(proxy_deliveries.server_tls() if delivery.has_starttls else None):
-            proxy_deliveries.measure([homing], 1, delivery.size, delivery.count)
+            proxy_deliveries.measure([homing], 1, proxy_rig.RELEASE / "loadgen", delivery)
 
 
 def train_director(driver: str) -> None:

@@ -261,7 +261,7 @@ def main() -> None:
     writes = has_homing and proxy_rig.has_defaults(parser, options, "sessions", "loadgen")
     proxy_rig.descriptors()
     if has_homing and "deliver" in cases:
-        print(text := proxy_deliveries.table(builds, options.rounds))
+        print(text := proxy_deliveries.table(builds, options.rounds, options.loadgen))
         if writes:
             proxy_deliveries.write(text, options.rounds)
     if cases == ["deliver"]:
@@ -280,7 +280,8 @@ def main() -> None:
             if writes:
                 proxy_ordinary.write(text, options.rounds)
         if has_homing and "site" in cases:
-            print(text := proxy_site.table(builds, names, options.rounds, options.program))
+            programs = proxy_site.Programs(options.program, options.loadgen)
+            print(text := proxy_site.table(builds, names, options.rounds, programs))
             if writes:
                 proxy_site.write(text, options.rounds)
         if has_homing and "mass" in cases:

@@ -1,13 +1,12 @@
 """The case `deliver` of `make bench-proxy`: the CPU time of an LMTP delivery, beside Dovecot 2.4's LMTP proxy.
 
-Only the proxies are measured, so clients and backends are threads of this program.
+Only the proxies are measured, so the backends are threads of this program. loadgen delivers.
 """
 
 import contextlib
 import dataclasses
 import os
 import pathlib
-import socket
 import socketserver
 import ssl
 import statistics
@@ -16,7 +15,6 @@ import sys
 import tempfile
 import threading
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 
 import figures
 import proxy_rig
@@ -27,8 +25,6 @@ PORT = 24
 # They keep their connections, as Postfix does under load. Dovecot has a process for each.
 CLIENTS = 4
 USERS = 1000
-# Seconds that any answer may take.
-TIMEOUT = 60
 GREETING = b"220 backend ready\r\n"
 # As Dovecot 2.4 answers a proxy that it trusts. The gap is for STARTTLS.
 OFFER = (b"250-backend\r\n250-8BITMIME\r\n250-CHUNKING\r\n250-ENHANCEDSTATUSCODES\r\n250-PIPELINING\r\n%s"
@@ -174,41 +170,16 @@ def backends(tls: ssl.SSLContext | None = None) -> Iterator[None]:
         yield
 
 
-class Client:
-    """Delivers as Postfix does: MAIL, RCPT and DATA in one write."""
-
-    def __init__(self, address: str, first_user: int) -> None:
-        self.socket = socket.create_connection((address, PORT), TIMEOUT)
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.answers = self.socket.makefile("rb")
-        self.user = first_user
-        self.say(b"", b"220")
-        self.say(b"LHLO mx.example.org\r\n", b"250")
-
-    def say(self, text: bytes, *codes: bytes) -> None:
-        self.socket.sendall(text)
-        for code in codes:
-            answer = next((line for line in self.answers if line[3:4] != b"-"), b"")
-            if not answer.startswith(code):
-                raise RuntimeError(f"the proxy has answered {answer!r}, not {code!r}")
-
-    def deliver(self, message: bytes, count: int) -> None:
-        for _ in range(count):
-            self.user = (self.user + 1) % USERS
-            envelope = b"MAIL FROM:<shop@example.net>\r\nRCPT TO:<user%d@example.org>\r\nDATA\r\n" % self.user
-            self.say(envelope, b"250", b"250", b"354")
-            self.say(message, b"250")
-
-    def close(self) -> None:
-        self.answers.close()
-        self.socket.close()
-
-
-def message_of(size: int) -> bytes:
-    """As an attachment in base64, with the final dot. From now on the backends refuse shorter ones."""
-    message = b"Subject: bench\r\n\r\n" + (b"QUJD" * 19 + b"\r\n") * (size // 78)
-    Backend.least = len(message)
-    return message + b".\r\n"
+def deliver(loadgen: pathlib.Path, address: str, size: int, count: int, clients: int = CLIENTS) -> None:
+    """Delivers as Postfix does: MAIL, RCPT and DATA in one write. The backends refuse shorter messages."""
+    # A message is up to a line shorter than its size.
+    Backend.least = size - 78
+    accounts = "".join(f"user{number}@example.org:none\n" for number in range(USERS))
+    done = subprocess.run([loadgen, "run", f"--target=lmtp:{address}:{PORT}", "--accounts=/dev/stdin", "--warm-up=0",
+                           f"--connections={clients}", f"--lookups={count}", f"--mail-size={size}"],
+                          input=accounts, capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise RuntimeError(f"deliveries have failed:\n{done.stdout}{done.stderr}")
 
 
 def cpu(proxy: Running) -> float:
@@ -217,40 +188,34 @@ def cpu(proxy: Running) -> float:
     return proxy_rig.cpu(proxy.process.pid) + (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
 
 
-def one_round(proxy: Running, clients: list[Client], message: bytes, count: int) -> float:
+def one_round(proxy: Running, loadgen: pathlib.Path, case: Case) -> float:
     """Microseconds of CPU time for each delivery."""
     before = cpu(proxy)
-    with ThreadPoolExecutor(len(clients)) as pool:
-        list(pool.map(lambda client: client.deliver(message, count), clients))
-    return (cpu(proxy) - before) / (count * len(clients)) * 1e6
+    deliver(loadgen, proxy.address, case.size, case.count * CLIENTS)
+    return (cpu(proxy) - before) / (case.count * CLIENTS) * 1e6
 
 
-def measure(targets: list[Target], rounds: int, size: int, count: int) -> dict[str, list[float]]:
+def measure(targets: list[Target], rounds: int, loadgen: pathlib.Path, case: Case) -> dict[str, list[float]]:
     """All proxies run all the time, and work in turns."""
-    message = message_of(size)
     found: dict[str, list[float]] = {target.name: [] for target in targets}
     with contextlib.ExitStack() as stack:
-        pairs = {}
-        for number, target in enumerate(targets):
-            proxy = stack.enter_context(Running(target, number))
-            clients = [stack.enter_context(contextlib.closing(Client(proxy.address, at * USERS // CLIENTS)))
-                       for at in range(CLIENTS)]
-            pairs[target.name] = proxy, clients
-            one_round(proxy, clients, message, count)
+        proxies = {target.name: stack.enter_context(Running(target, number)) for number, target in enumerate(targets)}
+        for proxy in proxies.values():
+            one_round(proxy, loadgen, case)
         for target in proxy_rig.turns(targets, rounds):
-            found[target.name].append(used := one_round(*pairs[target.name], message, count))
-            print(f"deliver {size} bytes: {target.name} {used:.0f} µs", file=sys.stderr)
+            found[target.name].append(used := one_round(proxies[target.name], loadgen, case))
+            print(f"deliver {case.size} bytes: {target.name} {used:.0f} µs", file=sys.stderr)
     return found
 
 
-def table(builds: list[Target], rounds: int) -> str:
+def table(builds: list[Target], rounds: int, loadgen: pathlib.Path) -> str:
     """Measures each build of Homing beside Dovecot."""
     homings = [dataclasses.replace(build, text=HOMING, ports=(PORT,)) for build in builds]
     rows = []
     for case in CASES:
         dovecot = DOVECOT_WITH_STARTTLS if case.has_starttls else DOVECOT
         with backends(server_tls() if case.has_starttls else None):
-            found = measure([*homings, dovecot], rounds, case.size, case.count)
+            found = measure([*homings, dovecot], rounds, loadgen, case)
         ratios = figures.ratios(found["homing"], found["dovecot"])
         times = [f"{statistics.median(used):,.0f} µs" for used in found.values()]
         rows.append([case.name, *times, figures.spread(ratios), case.limit, figures.verdict(ratios, case.limit)])
@@ -261,8 +226,8 @@ def table(builds: list[Target], rounds: int) -> str:
 def write(text: str, rounds: int) -> None:
     proxy_rig.write(HEADING, [
         (f"Written by `make bench-proxy ONLY=deliver`, {rounds} rounds in turns. {proxy_rig.about_medians(rounds)} "
-         f"{CLIENTS} clients keep their connections, and send each message by DATA to one of {USERS:,} users, "
-         "without TLS. The backends offer CHUNKING and XCLIENT, and store nothing. With STARTTLS no proxy verifies "
-         "their certificate. The proxy has one CPU, and all its processes count. Dovecot is the 2.4 of Debian 13, "
-         "with a static passdb."),
+         f"{CLIENTS} clients keep their connections for a round, and send each message by DATA to one of "
+         f"{USERS:,} users, without TLS. The backends offer CHUNKING and XCLIENT, and store nothing. With STARTTLS no "
+         "proxy verifies their certificate. The proxy has one CPU, and all its processes count. Dovecot is the 2.4 of "
+         "Debian 13, with a static passdb."),
     ], text)

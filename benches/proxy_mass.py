@@ -63,7 +63,7 @@ def mass_login(proxy: Running, loadgen: pathlib.Path, clients: int, backends: in
     options = {"target": f"imaps:{proxy.address}:993", "connections": clients, "storm": 1, "watch": 1,
                "login-timeout": PATIENCE, "retries": RETRIES, "backoff": BACKOFF, "backoff-max": MAX_BACKOFF,
                "time-limit": TIME_LIMIT, "json": result}
-    command = ["taskset", "-c", "0", str(loadgen), "run", "--relaxed", "--tls-any",
+    command = ["taskset", "-c", "0", str(loadgen), "run", "--relaxed", "--tls-any", "--no-mailbox",
                *(f"--source={FIRST_SOURCE + number}" for number in range(clients)),
                *(f"--{name}={value}" for name, value in options.items())]
     overflows_before = listen_overflows()

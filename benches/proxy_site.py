@@ -28,17 +28,26 @@ PHONES, PHONE_LOGINS, WEBMAIL_VISITS, DOWNLOADS, DELIVERIES = 2000, 50, 300, 2, 
 # Homing's share of each other proxy's CPU time in the mixed day, at most.
 DAY_LIMITS = {"nginx": 0.55, "haproxy": 1.0, "dovecot": 0.33}
 
+
+@dataclasses.dataclass(frozen=True)
+class Programs:
+    """The load: `mail_proxies` has the mail clients, and loadgen delivers."""
+
+    clients: pathlib.Path
+    loadgen: pathlib.Path
+
+
 # Does one round at a proxy.
 Round = Callable[[], object]
 # Connects clients to a proxy, until the stack is closed.
-Load = Callable[[Running, pathlib.Path, contextlib.ExitStack], Round]
+Load = Callable[[Running, Programs, contextlib.ExitStack], Round]
 
 
 def orders(tls: str, prepare: str, order: str) -> Load:
     """Lines for the clients of `mail_proxies`."""
 
-    def load(proxy: Running, program: pathlib.Path, stack: contextlib.ExitStack) -> Round:
-        clients = Clients(program, proxy.address, tls)
+    def load(proxy: Running, programs: Programs, stack: contextlib.ExitStack) -> Round:
+        clients = Clients(programs.clients, proxy.address, tls)
         stack.callback(clients.stop)
         clients.do(prepare)
         return lambda: clients.do(order)
@@ -46,14 +55,12 @@ def orders(tls: str, prepare: str, order: str) -> Load:
     return load
 
 
-def mixed_day(proxy: Running, program: pathlib.Path, stack: contextlib.ExitStack) -> Round:
-    parts = [orders("tls", f"sessions {PHONES}", f"exchanges {PHONES}")(proxy, program, stack),
-             orders("resume", "logins 256", f"logins {PHONE_LOGINS}")(proxy, program, stack),
-             orders("tls", "sessions 0", f"visits {WEBMAIL_VISITS}")(proxy, program, stack),
-             orders("tls", "sessions 1", f"bodies {DOWNLOADS}")(proxy, program, stack)]
-    mta = stack.enter_context(contextlib.closing(proxy_deliveries.Client(proxy.address, 0)))
-    message = proxy_deliveries.message_of(50_000)
-    parts.append(lambda: mta.deliver(message, DELIVERIES))
+def mixed_day(proxy: Running, programs: Programs, stack: contextlib.ExitStack) -> Round:
+    parts = [orders("tls", f"sessions {PHONES}", f"exchanges {PHONES}")(proxy, programs, stack),
+             orders("resume", "logins 256", f"logins {PHONE_LOGINS}")(proxy, programs, stack),
+             orders("tls", "sessions 0", f"visits {WEBMAIL_VISITS}")(proxy, programs, stack),
+             orders("tls", "sessions 1", f"bodies {DOWNLOADS}")(proxy, programs, stack)]
+    parts.append(lambda: proxy_deliveries.deliver(programs.loadgen, proxy.address, 50_000, DELIVERIES, clients=1))
     return lambda: [part() for part in parts]
 
 
@@ -111,7 +118,7 @@ def start_homing(build: Target, number: int, row: Row, stack: contextlib.ExitSta
 
 
 def measure(row: Row, builds: list[Target], names: set[str], rounds: int,
-            program: pathlib.Path) -> dict[str, list[float]]:
+            programs: Programs) -> dict[str, list[float]]:
     """All proxies run at the same time, and work in turns."""
     others = proxy_targets.with_tls_backends() if row.has_backend_tls else proxy_targets.with_plain_backends()
     targets = [*builds, *(target for target in others if target.name in names)]
@@ -122,7 +129,7 @@ def measure(row: Row, builds: list[Target], names: set[str], rounds: int,
             is_homing = target in builds
             proxy = start_homing(target, number, row, stack) if is_homing else stack.enter_context(
                 Running(target, number))
-            one_round = row.load(proxy, program, stack)
+            one_round = row.load(proxy, programs, stack)
             one_round()
             pairs[target.name] = proxy, one_round
         for target in proxy_rig.turns(targets, rounds):
@@ -143,11 +150,11 @@ def cells(row: Row, found: dict[str, list[float]], others: list[str]) -> list[st
             ", ".join(f"{name}: {figures.verdict(ratios[name], limit)}" for name, limit in limits.items())]
 
 
-def table(builds: list[Target], names: set[str], rounds: int, program: pathlib.Path) -> str:
+def table(builds: list[Target], names: set[str], rounds: int, programs: Programs) -> str:
     """Measures the builds beside the other proxies with these names."""
     others = [name for name in ("other build", *OTHERS) if name in names]
     with proxy_deliveries.backends():
-        rows = [cells(row, measure(row, builds, names, rounds, program), others) for row in ROWS]
+        rows = [cells(row, measure(row, builds, names, rounds, programs), others) for row in ROWS]
     return str(figures.table(["CPU time", "Homing", *(f"Homing / {name}" for name in others), "reached"], rows))
 
 

@@ -40,7 +40,7 @@ def watch(proxy: Running, loadgen: pathlib.Path, sessions: int) -> Result:
     options = {"connections": sessions, "storm": sessions / RATE, "watch": WATCH_SECONDS, "time-limit": TIME_LIMIT,
                "chatty": max(sessions // CHATTY, 2), "command-every": EVERY, "json": result,
                "exec": UPGRADE.format(pid=proxy.process.pid)}
-    command = ["taskset", "-c", "0", str(loadgen), "run", "--relaxed", "--tls-any",
+    command = ["taskset", "-c", "0", str(loadgen), "run", "--relaxed", "--tls-any", "--no-mailbox",
                f"--target=imap:{proxy.address}:143", f"--target=imaps:{proxy.address}:993",
                *(f"--source={proxy_rig.NET}.10.{number + 1}" for number in range(SOURCES)),
                *(f"--{name}={value}" for name, value in options.items())]

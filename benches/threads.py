@@ -84,7 +84,8 @@ def start_ring(stack: contextlib.ExitStack, build: Target, cores: int, driver: s
 def mass_login(proxy: Running, loadgen: pathlib.Path) -> Round:
     pid = proxy.process.pid
     before = cpu_times(pid)
-    done = subprocess.run(["taskset", "-c", "0", loadgen, "run", "--relaxed", f"--target=imap:{proxy.address}:143",
+    done = subprocess.run(["taskset", "-c", "0", loadgen, "run", "--relaxed", "--no-mailbox",
+                           f"--target=imap:{proxy.address}:143",
                            f"--connections={CLIENTS}", f"--users={CLIENTS}", "--storm=0.5", "--hold=0.5",
                            f"--source={NET}.64.0/22"], capture_output=True, text=True, check=False)
     if done.returncode != 0:

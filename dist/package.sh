@@ -47,7 +47,7 @@ rm -rf "$work"
 mkdir -p "$work/completions" "$work/loadgen" "$out"
 cp "$homing" "$work/homing"
 cp "$loadgen" "$work/homing-loadgen"
-cp loadgen/README.md loadgen/sample.svg "$work/loadgen"
+cp loadgen/README.md loadgen/*.svg "$work/loadgen"
 cp -r README.md SECURITY.md CHANGELOG.md tuning.md LICENSE-MIT LICENSE-APACHE docs dist/*.toml \
     dist/homing.service dist/homing.sysusers dist/homing-upgrade dist/homing-upgrade.8 dist/dovecot dist/prometheus \
     dist/grafana dist/fail2ban dist/needrestart dist/check-upgrade "$work"
