@@ -160,7 +160,8 @@ def measure(sessions: int, idle: int, options: argparse.Namespace, directory: pa
         backends = start_backends(guest, max(8, options.sessions // SESSIONS_OF_A_BACKEND))
         proxy = Proxy(guest)
         proxy.configure(f'backends = "{" ".join(backends)}"\nmail_unlimited_networks = "127.0.0.0/8"\n'
-                        f'login_plain_networks = "127.0.0.0/8"\ndistinct_domainless_names = true\n{SETTINGS}{LISTENERS}')
+                        f'login_plain_networks = "127.0.0.0/8"\ndistinct_domainless_names = true\n'
+                        f'{SETTINGS}{LISTENERS}')
         proxy.start()
         with_tls = sessions // TLS_SHARE
         groups = [Clients(guest, sessions - with_tls, "", patience), Clients(guest, with_tls, "tls", patience)]
