@@ -25,6 +25,7 @@ use crate::registry::{LoginGuard, Registry, SessionInfo, SessionOwner, SessionPr
 use crate::relay::FOUND_BY_SWEEP;
 use crate::{MailThreads, SpawnMail};
 
+const USER: &str = "ann@example.org";
 const BACKENDS: [[u8; 4]; 2] = [[127, 0, 0, 1], [127, 0, 0, 2]];
 
 struct Rig {
@@ -109,9 +110,11 @@ impl Rig {
     fn log_in(&self) -> (TcpStream, UserKey) {
         let mut client = self.connect();
         read_line(&client, "* OK");
-        client.write_all(b"a LOGIN ann secret\r\n").unwrap();
+        write!(client, "a LOGIN {USER} secret\r\n").unwrap();
         read_line(&client, "a OK");
-        let hash = self.registry.sessions.of_name(b"ann")[0].about.hash;
+        let hash = self.registry.sessions.of_name(USER.as_bytes())[0]
+            .about
+            .hash;
         (
             client,
             UserKey {
@@ -205,7 +208,7 @@ fn pending_login(rig: &Rig, user: UserHash) -> LoginGuard {
         hash: user,
         tag: Some(Box::default()),
         is_relayed: false,
-        user: (*b"ann").into(),
+        user: USER.as_bytes().into(),
         follows_rules: true,
         client: [127, 0, 0, 1].into(),
         backend: BACKENDS[0].into(),

@@ -6,7 +6,8 @@ use homing_core::Mono;
 
 #[derive(Default)]
 pub(super) struct Stopwatch {
-    total: Duration,
+    /// In nanoseconds, which take half the room of a `Duration` in each login.
+    total: u64,
     running_since: Option<Mono>,
 }
 
@@ -16,13 +17,13 @@ impl Stopwatch {
         if is_running {
             self.running_since.get_or_insert(now);
         } else if let Some(since) = self.running_since.take() {
-            self.total += now.duration_since(since);
+            self.total += now.since(since);
         }
     }
 
     pub fn elapsed(&self, now: Mono) -> Duration {
-        let running = self.running_since.map(|since| now.duration_since(since));
-        self.total + running.unwrap_or_default()
+        let running = self.running_since.map(|since| now.since(since));
+        Duration::from_nanos(self.total + running.unwrap_or_default())
     }
 
     /// Returns the time so far, and resets the stopwatch.
