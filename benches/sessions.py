@@ -13,6 +13,7 @@ import argparse
 import contextlib
 import http.client
 import json
+import os
 import pathlib
 import socket
 import statistics
@@ -125,8 +126,17 @@ class Proxy:
         self.ask(f"/api/v1/users/user{self.kicked}@example.org/kick", "POST")
 
     def suspend(self, count: int) -> None:
-        for number in range(count):
-            self.ask(f"/api/v1/suspensions/former{number}@example.org", "PUT")
+        """By the admin socket. The HTTP API would ask the ring for each user's sessions, which has a rate limit."""
+        with socket.socket(socket.AF_UNIX) as admin, admin.makefile("rw") as lines:
+            admin.settimeout(LIMIT_SECONDS)
+            admin.connect(str(self.folder / "admin"))
+            print("VERSION\tdirector-doveadm\t1\t0", file=lines, flush=True)
+            lines.readline()
+            for number in range(count):
+                request = {"ChangeSuspension": {"user": f"former{number}@example.org", "why": "has left"}}
+                print(f"HOMING-REQUEST\t{json.dumps(request)}", file=lines, flush=True)
+                if not (reply := lines.readline()).startswith('{"Ok"'):
+                    sys.exit(f"a suspension is refused: {reply}")
 
     def flush(self) -> float:
         """Takes the next backend down and moves its users. Returns microseconds of CPU time for each session."""
@@ -150,6 +160,8 @@ def filled(program: pathlib.Path, sessions: int, number: int, handshake: str = "
     with tempfile.TemporaryDirectory(prefix="bench-") as name:
         folder = pathlib.Path(name)
         folder.chmod(0o755)
+        if os.geteuid() == 0:
+            settings += '\nuser = "nobody"'
         config = CONFIG.format(backends=" ".join(BACKENDS), address=f"{proxy_rig.NET}.1.{number}", folder=folder,
                                ssl=json.dumps(bool(handshake)), settings=settings)
         (folder / "homing.toml").write_text(config)
