@@ -8,7 +8,7 @@ use super::conf::{Section, is_yes};
 use super::{Import, NoteKind, write};
 use crate::address::parse_address;
 use crate::listening::listener::DEFAULT_MODE;
-use crate::{Clients, ListenerKind, Transport};
+use crate::{ListenerKind, Transport};
 
 /// A listener of the new configuration file.
 pub(super) struct Found {
@@ -320,12 +320,6 @@ fn on_tcp(
             let text = format!(
                 "{was}: {clients} over TCP need a list of networks; it is this machine only \
                  until you change it"
-            );
-            import.note(NoteKind::Notice, text);
-        } else if kind.clients() == Clients::Dovecot && is_on(section, "haproxy") {
-            keys += &format!("allow = {}\n", write::list(&this_machine(ip)));
-            let text = format!(
-                "{was}: Dovecot accepts only load balancers there, and Homing only this machine until you change allow"
             );
             import.note(NoteKind::Notice, text);
         }

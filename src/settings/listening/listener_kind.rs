@@ -102,11 +102,11 @@ impl ListenerKind {
         self.facts().1
     }
 
-    /// Whether a listener on TCP needs `allow`: any client could give commands, deliver mail, or read the passwords in
-    /// auth's replies.
+    /// Whether a listener on TCP needs `allow`: any client could give commands, deliver mail, change the user table,
+    /// or read the passwords in auth's replies.
     pub fn needs_allow(self) -> bool {
-        matches!(self.clients(), Clients::Operators | Clients::Servers)
-            || matches!(self, Login | Userdb)
+        use Clients::{Dovecot, Operators, Servers};
+        matches!(self.clients(), Dovecot | Operators | Servers)
     }
 
     /// Every kind, in the order of the settings reference.

@@ -93,7 +93,8 @@ pub static LISTENER_KEYS: LazyLock<Vec<ListenerKey>> = LazyLock::new(|| {
             "allow",
             "an array of networks, e.g. [\"10.0.0.0/8\", \"::1\"], or one string with items separated by spaces",
             "Networks whose clients may connect over TCP. Behind a load balancer that is the balancer's own address. Required for \
-         admin, http, login, userdb, lmtp, doveadm and quota-status on an address. Not for ring and health. Default: everybody.",
+         admin, http, login, userdb, authreply, notify, lmtp, doveadm and quota-status on an address. Not for ring and health. \
+         Default: everybody.",
         ),
         key(
             "haproxy",

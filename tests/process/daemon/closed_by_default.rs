@@ -47,7 +47,7 @@ fn a_ring_needs_a_secret_or_the_exception_also_at_a_reload() {
 fn lookups_on_tcp_need_a_list_of_networks() {
     let network = Network::claim();
     let address = SocketAddr::from((network.address(1), 9093));
-    for kind in ["login", "userdb"] {
+    for kind in ["login", "userdb", "authreply", "notify"] {
         let site = Site::new().listen(kind, address, "");
         site.write();
         both_refuse(&site, "needs a list of networks");
