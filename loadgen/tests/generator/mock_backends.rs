@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
+use homing_tls::pem;
 use loadgen::{Amount, MailProtocol, Security, Users};
 
 use crate::mailserver::{Verdict, plan, right, start};
@@ -40,6 +41,26 @@ fn each_phase_has_its_own_delay() {
             sum += seconds(phase, "mean");
         }
         assert!(sum <= seconds(&result, "mean") * 1.002, "{table}");
+    }
+}
+
+#[test]
+fn a_given_certificate_is_verified_and_resumption_can_be_turned_off() {
+    let made = rcgen::generate_simple_self_signed(["mock.example".to_owned()]).unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("both.pem");
+    let key = pem::of_key(&made.signing_key.serialize_der());
+    std::fs::write(&file, pem::of_certificate(made.cert.der()) + &key).unwrap();
+    let file = file.display();
+    let run = format!(
+        "run --target imaps:$NET.1:$PORT --tls-ca {file} --tls-name mock.example --tls-resume --users 8 \
+         --connections 1 --lookups 8 --json a.json"
+    );
+    for (option, resumes) in [("", true), ("--tls-no-resume", false)] {
+        let mocks = Mocks::start("imaps", 1, &format!("--tls-certificate {file} {option}"));
+        let table = mocks.loadgen(0, &run);
+        let resumed = &mocks.json("a.json")["sessions"]["handshakes"]["resumed"];
+        assert_eq!(resumed.as_u64().unwrap() > 0, resumes, "{table}");
     }
 }
 
@@ -137,6 +158,10 @@ fn wrong_arguments_are_refused_with_their_remedy() {
         );
     }
     refused("mock-backends", "--listen");
+    refused(
+        "mock-backends --listen imaps:$NET.1:$PORT --tls-certificate /dev/null",
+        "the certificate and its key",
+    );
     refused("mock-backends --listen imap:$NET.1:$PORT", "a free port");
     refused(
         "mock-backends --listen imap:$NET.9-$NET.1:$PORT",

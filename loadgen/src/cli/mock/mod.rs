@@ -5,6 +5,7 @@
 //! | `listen` | addresses, and what is offered at them |
 //! | `server`, `peer` | the event loop, and one connection |
 //! | `dialogue` | what is answered |
+//! | `tls` | the certificate |
 //! | `control` | faults on command, and the status |
 
 mod control;
@@ -12,6 +13,7 @@ mod dialogue;
 mod listen;
 mod peer;
 mod server;
+mod tls;
 
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
@@ -25,17 +27,20 @@ pub(super) use control::{ControlArgs, control};
 use listen::Listen;
 use peer::Delays;
 use server::Server;
+use tls::TlsArgs;
 
 #[derive(Args)]
 pub(super) struct MockArgs {
     /// Where to listen, such as imap:10.2.0.11:143 or imap:10.2.1.1-10.2.1.200:143. Each address is one backend. Can be
-    /// repeated. Other kinds: imaps and imap-starttls, with a self-signed certificate; imap-terse, which answers a login
-    /// without capabilities; nginx-auth, which sends nginx to the backends of kind imap.
+    /// repeated. Other kinds: imaps and imap-starttls, with TLS; imap-terse, which answers a login without
+    /// capabilities; nginx-auth, which sends nginx to the backends of kind imap.
     #[arg(long, required = true, value_name = "KIND:ADDRESS:PORT")]
     listen: Vec<Listen>,
     /// Take the commands of mock-control at this Unix socket, and count users who are on two backends at once.
     #[arg(long, value_name = "PATH")]
     control: Option<PathBuf>,
+    #[command(flatten)]
+    tls: TlsArgs,
     /// Delay each TLS handshake by this time.
     #[arg(long, value_name = "SECONDS", default_value_t = 0.0)]
     tls_delay: f64,
@@ -54,13 +59,14 @@ pub(super) fn serve(arguments: &MockArgs, stop: &AtomicBool) -> Result<(), Error
         greeting: seconds("--greeting-delay", arguments.greeting_delay)?,
         login: seconds("--login-delay", arguments.login_delay)?,
     };
+    let tls = arguments.tls.config()?;
     loadgen::allow_all_descriptors()?;
     let control = arguments
         .control
         .as_deref()
         .map(ControlSocket::bind)
         .transpose()?;
-    let mut server = Server::new(&arguments.listen, delays, control)?;
+    let mut server = Server::new(&arguments.listen, delays, tls, control)?;
     crate::print(&"ready");
     server.run(stop)
 }

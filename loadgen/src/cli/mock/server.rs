@@ -13,7 +13,6 @@ use loadgen::Error;
 use mio::net::TcpListener;
 use mio::{Events, Interest, Poll, Token};
 use rustls::ServerConfig;
-use rustls::crypto::aws_lc_rs;
 use socket2::SockRef;
 
 use super::control::{self, ControlAction, ControlRequest, ControlSocket, MockStatus};
@@ -64,24 +63,11 @@ fn failed(source: io::Error) -> Error {
     }
 }
 
-fn self_signed() -> Result<ServerConfig, Box<dyn std::error::Error + Send + Sync>> {
-    // A slower curve would make the mock the bottleneck of a run.
-    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
-    let certificate =
-        rcgen::CertificateParams::new(["backend.example".to_owned()])?.self_signed(&key)?;
-    let key = key.serialize_der().try_into()?;
-    Ok(
-        ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
-            .with_safe_default_protocol_versions()?
-            .with_no_client_auth()
-            .with_single_cert(vec![certificate.into()], key)?,
-    )
-}
-
 impl Server {
     pub(super) fn new(
         listens: &[Listen],
         delays: Delays,
+        tls: ServerConfig,
         mut control: Option<ControlSocket>,
     ) -> Result<Self, Error> {
         let poll = Poll::new().map_err(failed)?;
@@ -101,7 +87,7 @@ impl Server {
         }
         let plain = ports.iter().filter(|port| port.service == Service::Imap);
         let context = PeerContext {
-            tls: Arc::new(self_signed().map_err(io::Error::other).map_err(failed)?),
+            tls: Arc::new(tls),
             delays,
             for_nginx: plain.map(|port| port.address).collect(),
             scratch: vec![0; READ_SIZE],
