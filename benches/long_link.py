@@ -41,7 +41,7 @@ DELAY = 0.025
 MTU = 9000
 # The proxies are in the near namespace. The addresses are those for documentation.
 PROXY_NET = "192.0.2"
-NEAR, FAR = f"{PROXY_NET}.100", "198.51.100.100"
+NEAR, FAR = f"{PROXY_NET}.100", proxy_rig.FAR
 # A transfer hangs if it takes this many seconds.
 TRANSFER_LIMIT = 60
 CHUNK = 1 << 20

@@ -23,7 +23,7 @@ ROUND_TRIP = 0.001
 # In each round.
 LOGINS = 10
 TIMEOUT = 30
-TLS = ssl._create_unverified_context()  # All certificates are self-signed.
+TLS = ssl._create_unverified_context()  # The proxies' certificates are self-signed.
 
 BACKEND = Target("backend", "dovecot.conf", """
 dovecot_config_version = 2.4.1
@@ -33,8 +33,8 @@ state_dir = {dir}/state
 log_path = {dir}/dovecot.log
 protocols = imap
 listen = {address}
-ssl_server_cert_file = {dir}/cert.pem
-ssl_server_key_file = {dir}/key.pem
+ssl_server_cert_file = {dir}/backend.pem
+ssl_server_key_file = {dir}/backend.pem
 login_trusted_networks = 192.0.2.0/24
 mail_driver = maildir
 mail_path = {dir}/mail/%{{user}}
@@ -63,8 +63,9 @@ def login_time(address: str) -> float:
 
 def measure(builds: list[Target], names: set[str], rounds: int) -> dict[str, list[float]]:
     """The median of each round, by target."""
-    others = [proxy_targets.haproxy([FAR], has_tls=True), proxy_targets.dovecot(FAR, 143)]
-    proxies = [*(dataclasses.replace(build, text=build.text.replace("{backends}", FAR)) for build in builds),
+    others = [proxy_targets.haproxy([FAR], 993), proxy_targets.dovecot(FAR, 143)]
+    text = proxy_targets.VERIFY + proxy_rig.HOMING.replace("{backends}", FAR)
+    proxies = [*(dataclasses.replace(build, text=text) for build in builds),
                *(target for target in others if target.name in names)]
     with long_link.link(TIMEOUT * rounds + 300, ROUND_TRIP / 2) as hosts, contextlib.ExitStack() as stack:
         hosts[FAR].enter()
@@ -97,5 +98,6 @@ def write(text: str, rounds: int) -> None:
         (f"Written by `make bench-proxy ONLY=delay`, {rounds} rounds of {LOGINS} logins in turns. "
          f"{proxy_rig.about_medians(rounds)} The backend is Dovecot 2.4 with a Maildir, a round trip of 1 ms away. "
          "The client is beside the proxies, and logs in at port 993. Homing and Dovecot's proxy reach the backend by "
-         "STARTTLS, and HAProxy at port 993. A proxy's figure is what it adds to a direct login."),
+         "STARTTLS, and HAProxy at port 993. All verify its certificate. A proxy's figure is what it adds to a direct "
+         "login."),
     ], text)

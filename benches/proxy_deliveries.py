@@ -54,6 +54,7 @@ CASES = [
 
 HOMING = """
 director_mail_servers = "{backends}"
+ssl_client_ca_file = "{dir}/ca.pem"
 user = "nobody"
 
 [[listener]]
@@ -70,6 +71,7 @@ log_path = {dir}/dovecot.log
 protocols = lmtp
 listen = {address}
 ssl = no
+ssl_client_ca_file = {dir}/ca.pem
 lmtp_proxy = yes
 passdb static {{
   fields {{
@@ -86,9 +88,8 @@ service lmtp {{
   }}
 }}
 """, ["dovecot", "-F", "-c", "{file}"], ports=(PORT,))
-# Like Homing without a CA, it accepts any certificate.
 DOVECOT_WITH_STARTTLS = dataclasses.replace(
-    DOVECOT, text=DOVECOT.text.replace("    proxy = y\n", "    proxy = y\n    starttls = any-cert\n"))
+    DOVECOT, text=DOVECOT.text.replace("    proxy = y\n", "    proxy = y\n    starttls = yes\n"))
 
 
 class Backend(socketserver.StreamRequestHandler):
@@ -140,12 +141,10 @@ class Backend(socketserver.StreamRequestHandler):
 
 
 def server_tls() -> ssl.SSLContext:
-    """With a new certificate."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     with tempfile.TemporaryDirectory() as folder:
-        subprocess.run([*proxy_rig.CERTIFICATE, *DOVECOT.key, "-keyout", "key.pem", "-out", "cert.pem"],
-                       cwd=folder, check=True, capture_output=True)
-        context.load_cert_chain(f"{folder}/cert.pem", f"{folder}/key.pem")
+        proxy_rig.backend_certificate().write(pathlib.Path(folder))
+        context.load_cert_chain(f"{folder}/backend.pem")
     return context
 
 
@@ -227,7 +226,7 @@ def write(text: str, rounds: int) -> None:
     proxy_rig.write(HEADING, [
         (f"Written by `make bench-proxy ONLY=deliver`, {rounds} rounds in turns. {proxy_rig.about_medians(rounds)} "
          f"{CLIENTS} clients keep their connections for a round, and send each message by DATA to one of "
-         f"{USERS:,} users, without TLS. The backends offer CHUNKING and XCLIENT, and store nothing. With STARTTLS no "
-         "proxy verifies their certificate. The proxy has one CPU, and all its processes count. Dovecot is the 2.4 of "
-         "Debian 13, with a static passdb."),
+         f"{USERS:,} users, without TLS. The backends offer CHUNKING and XCLIENT, and store nothing. With STARTTLS "
+         "both proxies verify their certificate. The proxy has one CPU, and all its processes count. Dovecot is the "
+         "2.4 of Debian 13, with a static passdb."),
     ], text)

@@ -9,6 +9,7 @@ import dataclasses
 import os
 import pathlib
 import resource
+import secrets
 import shlex
 import shutil
 import signal
@@ -21,6 +22,7 @@ import time
 from collections.abc import Iterator
 from typing import Self
 
+import backend_trust
 import figures
 import sittings
 
@@ -33,6 +35,12 @@ DIST = ROOT / "target/dist"
 DEBIAN = pathlib.Path("/var/cache/homing/trixie")
 NET = "127.109"
 BACKENDS = [f"{NET}.2.{number}" for number in range(1, 9)]
+# A backend in another network namespace.
+FAR = "198.51.100.100"
+# The kinds of mock backends, and their ports.
+MOCK_PORTS = {"imap": 143, "imaps": 993, "imap-starttls": 2143, "imap-terse": 3143}
+FULL_HANDSHAKES = 10_000
+RING_SECRET = secrets.token_hex(32)
 START_LIMIT = 20.0
 CERTIFICATE = ["openssl", "req", "-x509", "-nodes", "-days", "30", "-subj", "/CN=mail.example",
                "-addext", "subjectAltName=DNS:mail.example", "-newkey"]
@@ -147,8 +155,13 @@ def memory(root: int) -> int:
     return total
 
 
+def backend_certificate() -> backend_trust.Issued:
+    """The one certificate of all backends."""
+    return backend_trust.issue(*BACKENDS, FAR)
+
+
 class Running:
-    """A started proxy."""
+    """A started proxy. Its folder also has the backends' CA and certificate, and the secret of a ring."""
 
     def __init__(self, target: Target, number: int, net: str = f"{NET}.1") -> None:
         self.address = f"{net}.{number + 1}"
@@ -161,6 +174,9 @@ class Running:
         (self.folder / "key.pem").chmod(0o644)
         both = (self.folder / "cert.pem").read_text() + (self.folder / "key.pem").read_text()
         (self.folder / "both.pem").write_text(both)
+        backend_certificate().write(self.folder)
+        (self.folder / "secret").touch(0o600)
+        (self.folder / "secret").write_text(RING_SECRET)
         seen = f"/tmp/{self.folder.name}" if target.inside else str(self.folder)
         values = {"dir": seen, "file": f"{seen}/{target.file}", "address": self.address, "auth": BACKENDS[0],
                   "backends": " ".join(BACKENDS)}
@@ -252,20 +268,25 @@ def turns(targets: list[Target], rounds: int) -> Iterator[Target]:
 
 
 @contextlib.contextmanager
-def backends(loadgen: pathlib.Path, login_seconds: int = 0) -> Iterator[int]:
-    """Runs the mock backends, and gives their process ID."""
-    ports = {"imap": 143, "imaps": 993, "imap-starttls": 2143, "imap-terse": 3143}
-    words = ["taskset", "-c", "0", str(loadgen), "mock-backends", f"--login-delay={login_seconds}",
-             f"--listen=nginx-auth:{BACKENDS[0]}:8143",
-             *(f"--listen={kind}:{BACKENDS[0]}-{BACKENDS[-1]}:{port}" for kind, port in ports.items())]
-    with subprocess.Popen(words, stdout=subprocess.PIPE, text=True) as process:
-        try:
-            assert process.stdout
-            if process.stdout.readline() != "ready\n":
-                sys.exit("the backends did not start")
-            yield process.pid
-        finally:
-            process.terminate()
+def backends(loadgen: pathlib.Path, login_seconds: int = 0, full_handshakes: bool = False) -> Iterator[int]:
+    """Runs the mock backends, and gives their process ID. Those with `full_handshakes` resume no TLS session, and have
+    ports that are higher by FULL_HANDSHAKES."""
+    offset = FULL_HANDSHAKES if full_handshakes else 0
+    addresses = f"{BACKENDS[0]}-{BACKENDS[-1]}"
+    with tempfile.TemporaryDirectory() as folder:
+        backend_certificate().write(pathlib.Path(folder))
+        words = ["taskset", "-c", "0", str(loadgen), "mock-backends", f"--login-delay={login_seconds}",
+                 f"--tls-certificate={folder}/backend.pem",
+                 "--tls-no-resume" if full_handshakes else f"--listen=nginx-auth:{BACKENDS[0]}:8143",
+                 *(f"--listen={kind}:{addresses}:{port + offset}" for kind, port in MOCK_PORTS.items())]
+        with subprocess.Popen(words, stdout=subprocess.PIPE, text=True) as process:
+            try:
+                assert process.stdout
+                if process.stdout.readline() != "ready\n":
+                    sys.exit("the backends did not start")
+                yield process.pid
+            finally:
+                process.terminate()
 
 
 def write(heading: str, paragraphs: list[str], tables: str, program: pathlib.Path = DIST / "homing") -> None:

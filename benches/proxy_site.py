@@ -13,12 +13,14 @@ import figures
 import proxy_deliveries
 import proxy_rig
 import proxy_targets
-from proxy_rig import NET, Clients, Running, Target
+from proxy_rig import FULL_HANDSHAKES, MOCK_PORTS, NET, Clients, Running, Target
 
 HEADING = "## A real site"
 OTHERS = ["nginx", "haproxy", "dovecot"]
+STARTTLS = "imap-starttls"
 LMTP_LISTENER = '\n[[listener]]\ntype = "lmtp"\naddress = "{address}:24"\nallow = ["127.0.0.0/8"]\n'
-RING_LISTENER = '\n[[listener]]\ntype = "ring"\naddress = "{address}:9090"\n'
+RING_LISTENERS = "".join(f'\n[[listener]]\ntype = "{kind}"\naddress = "{{address}}:{port}"\n'
+                         for kind, port in (("ring", 9090), ("health", 9091)))
 # The measured proxy is in the first.
 RING_NETS = [f"{NET}.1", f"{NET}.5", f"{NET}.6"]
 # Seconds until a new ring has its leases.
@@ -72,21 +74,29 @@ class Row:
     load: Load
     scale: float
     unit: str
-    has_backend_tls: bool = False
-    has_fencing: bool = False
-    has_terse_backends: bool = False
+    # The kind of the mock backends.
+    backends: str = "imap"
+    has_full_handshakes: bool = False
+
+    @property
+    def has_backend_tls(self) -> bool:
+        return self.backends == STARTTLS
+
+    @property
+    def port_offset(self) -> int:
+        return FULL_HANDSHAKES if self.has_full_handshakes else 0
 
 
+TLS_LOGINS = orders("tls", "sessions 0", "logins 300")
 ROWS = [
-    Row("login, TLS on both sides", orders("tls", "sessions 0", "logins 300"), 1e6 / 300, "µs", True),
-    Row("exchange, TLS on both sides", orders("tls", "sessions 1000", "exchanges 20000"), 1e6 / 20_000, "µs", True),
-    Row("1 GB of bodies, TLS on both sides", orders("tls", "sessions 1", "bodies 5"), 20, "s", True),
+    Row("login, TLS on both sides", TLS_LOGINS, 1e6 / 300, "µs", STARTTLS),
+    Row("login, full handshakes on both sides", TLS_LOGINS, 1e6 / 300, "µs", STARTTLS, has_full_handshakes=True),
+    Row("exchange, TLS on both sides", orders("tls", "sessions 1000", "exchanges 20000"), 1e6 / 20_000, "µs", STARTTLS),
+    Row("1 GB of bodies, TLS on both sides", orders("tls", "sessions 1", "bodies 5"), 20, "s", STARTTLS),
+    Row("1 GB of uploads, TLS on both sides", orders("tls", "sessions 1", "uploads 5"), 20, "s", STARTTLS),
+    Row("exchange", orders("", "sessions 1000", "exchanges 20000"), 1e6 / 20_000, "µs"),
     Row("1 GB of uploads", orders("", "sessions 1", "uploads 10"), 10, "s"),
-    Row("1 GB of uploads, scanned", orders("", "sessions 1", "uploads 10"), 10, "s", has_terse_backends=True),
-    Row("1 GB of uploads, TLS on both sides", orders("tls", "sessions 1", "uploads 5"), 20, "s", True),
-    Row("login, TLS on both sides, fencing", orders("tls", "sessions 0", "logins 300"), 1e6 / 300, "µs", True, True),
-    Row("exchange, fencing", orders("", "sessions 1000", "exchanges 20000"), 1e6 / 20_000, "µs", has_fencing=True),
-    Row("1 GB of uploads, fencing", orders("", "sessions 1", "uploads 10"), 10, "s", has_fencing=True),
+    Row("1 GB of uploads, scanned", orders("", "sessions 1", "uploads 10"), 10, "s", "imap-terse"),
     DAY := Row("a round of the mixed day", mixed_day, 1000, "ms"),
 ]
 
@@ -102,15 +112,11 @@ def wait_for_lease(proxy: Running) -> None:
 
 
 def start_homing(build: Target, number: int, row: Row, stack: contextlib.ExitStack) -> Running:
-    """With fencing it has two more proxies in its ring, on the CPU of the load."""
-    settings = f"imap_backend_port = {proxy_targets.STARTTLS_PORT}\n" if row.has_backend_tls else ""
-    if row.has_terse_backends:
-        settings = f"imap_backend_port = {proxy_targets.TERSE_PORT}\n"
-    text = f"{settings}{build.text}{LMTP_LISTENER}"
-    if not row.has_fencing:
-        return stack.enter_context(Running(dataclasses.replace(build, text=text), number))
+    """It has two more proxies in its ring, on the CPU of the load."""
     members = " ".join(f"{net}.{number + 1}" for net in RING_NETS)
-    text = f'director_servers = "{members}"\ndirector_ring_tls_required = false\n{text}{RING_LISTENER}'
+    text = (f'director_servers = "{members}"\ndirector_ring_secret_file = "{{dir}}/secret"\n'
+            f"imap_backend_port = {MOCK_PORTS[row.backends] + row.port_offset}\n"
+            f"{proxy_targets.VERIFY if row.has_backend_tls else ''}{build.text}{LMTP_LISTENER}{RING_LISTENERS}")
     ring = [stack.enter_context(Running(dataclasses.replace(build, text=text, cpus=cpus), number, net))
             for net, cpus in zip(RING_NETS, "100", strict=True)]
     wait_for_lease(ring[0])
@@ -120,7 +126,8 @@ def start_homing(build: Target, number: int, row: Row, stack: contextlib.ExitSta
 def measure(row: Row, builds: list[Target], names: set[str], rounds: int,
             programs: Programs) -> dict[str, list[float]]:
     """All proxies run at the same time, and work in turns."""
-    others = proxy_targets.with_tls_backends() if row.has_backend_tls else proxy_targets.with_plain_backends()
+    with_tls, plain = proxy_targets.with_tls_backends(row.port_offset), proxy_targets.with_plain_backends()
+    others = with_tls if row.has_backend_tls else plain
     targets = [*builds, *(target for target in others if target.name in names)]
     found: dict[str, list[float]] = {target.name: [] for target in targets}
     with contextlib.ExitStack() as stack:
@@ -153,7 +160,7 @@ def cells(row: Row, found: dict[str, list[float]], others: list[str]) -> list[st
 def table(builds: list[Target], names: set[str], rounds: int, programs: Programs) -> str:
     """Measures the builds beside the other proxies with these names."""
     others = [name for name in ("other build", *OTHERS) if name in names]
-    with proxy_deliveries.backends():
+    with proxy_deliveries.backends(), proxy_rig.backends(programs.loadgen, full_handshakes=True):
         rows = [cells(row, measure(row, builds, names, rounds, programs), others) for row in ROWS]
     return str(figures.table(["CPU time", "Homing", *(f"Homing / {name}" for name in others), "reached"], rows))
 
@@ -161,9 +168,11 @@ def table(builds: list[Target], names: set[str], rounds: int, programs: Programs
 def write(text: str, rounds: int) -> None:
     proxy_rig.write(HEADING, [
         (f"Written by `make bench-proxy ONLY=site`, {rounds} rounds in turns. {proxy_rig.about_medians(rounds)} "
-         "The method is that of [mail proxies](#mail-proxies). With TLS on both sides Homing and Dovecot reach the "
-         "backends by STARTTLS, and HAProxy at port 993. nginx has no TLS to mail backends. An upload is an APPEND of "
-         "10 MB. With fencing Homing is one of a ring of three, while the other proxies run as in the rows without."),
+         "The method is that of [mail proxies](#mail-proxies). Homing is one of a ring of three, with a secret, leases "
+         "and health votes. An upload is an APPEND of 10 MB."),
+        ("With TLS on both sides Homing and Dovecot reach the backends by STARTTLS, and HAProxy by implicit TLS. All "
+         "verify the backends' ECDSA P-256 certificate by its CA. nginx has no TLS to mail backends. The backends "
+         "resume sessions, except in the row with full handshakes. A resumed session needs no new verification."),
         ("The backends list their capabilities at the login, as Dovecot does. For scanned uploads they list none, so "
          "Homing must search each message for `UNAUTHENTICATE`."),
         (f"A round of the mixed day has a command from each of {PHONES:,} idle phones, {PHONE_LOGINS} resumed logins, "

@@ -5,14 +5,13 @@ import pathlib
 import subprocess
 import sys
 
-from proxy_rig import BACKENDS, DEBIAN, DIST, Target
+import backend_trust
+from proxy_rig import BACKENDS, DEBIAN, DIST, MOCK_PORTS, Target
 
 PACKAGES = ["nginx-light", "libnginx-mod-mail", "libnginx-mod-stream", "haproxy"]
 RELAY = "bare relay"
-# The mock backends offer STARTTLS at this port.
-STARTTLS_PORT = 2143
-# The mock backends answer a login without capabilities at this port.
-TERSE_PORT = 3143
+# Homing verifies backends at its own machine only if a CA is named.
+VERIFY = 'ssl_client_ca_file = "{dir}/ca.pem"\n'
 
 NGINX = """
 daemon off;
@@ -69,7 +68,7 @@ listen = {address}
 ssl = yes
 ssl_server_cert_file = {dir}/cert.pem
 ssl_server_key_file = {dir}/key.pem
-ssl_client_require_valid_cert = no
+ssl_client_ca_file = {dir}/ca.pem
 auth_allow_cleartext = yes
 auth_mechanisms = plain
 default_vsz_limit = 8G
@@ -109,9 +108,10 @@ def nginx() -> Target:
     return Target("nginx", "nginx.conf", NGINX, ["nginx", "-c", "{file}", "-p", "{dir}/", "-e", "{dir}/error.log"])
 
 
-def haproxy(backends: list[str], has_tls: bool = False) -> Target:
-    """It relays TCP, and knows no users. For lack of STARTTLS it reaches backends with TLS at port 993."""
-    how = "993 ssl verify none" if has_tls else "143"
+def haproxy(backends: list[str], tls_port: int | None = None) -> Target:
+    """It relays TCP, and knows no users. For lack of STARTTLS it needs a port with implicit TLS."""
+    verify = f"verify required ca-file {{dir}}/ca.pem verifyhost {backend_trust.NAME}"
+    how = f"{tls_port} ssl {verify}" if tls_port else "143"
     servers = "".join(f"    server b{number} {ip}:{how}\n" for number, ip in enumerate(backends))
     return Target("haproxy", "haproxy.cfg", HAPROXY + servers, ["haproxy", "-db", "-f", "{file}"])
 
@@ -120,7 +120,7 @@ def dovecot(backend: str, starttls_port: int | None = None) -> Target:
     """It has one backend. Without a port for STARTTLS it uses the protocol's own, without TLS."""
     fields = [f"host = {backend}"]
     if starttls_port:
-        fields += [f"port = {starttls_port}", "starttls = any-cert"]
+        fields += [f"port = {starttls_port}", "starttls = yes"]
     else:
         fields += ["port = %{{protocol | if('eq', 'lmtp', '24', '143')}}"]
     text = DOVECOT.replace("FIELDS", "\n    ".join(fields))
@@ -143,8 +143,9 @@ def for_a_mass_login() -> list[Target]:
     return [eager, haproxy(BACKENDS), dovecot(BACKENDS[0])]
 
 
-def with_tls_backends() -> list[Target]:
-    return [haproxy(BACKENDS, has_tls=True), dovecot(BACKENDS[0], STARTTLS_PORT)]
+def with_tls_backends(port_offset: int) -> list[Target]:
+    return [haproxy(BACKENDS, MOCK_PORTS["imaps"] + port_offset),
+            dovecot(BACKENDS[0], MOCK_PORTS["imap-starttls"] + port_offset)]
 
 
 def install() -> None:

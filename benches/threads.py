@@ -26,7 +26,7 @@ import figures
 import lockstep
 import proxy_rig
 from proxy_rig import NET, Running, Target
-from proxy_site import RING_LISTENER, RING_NETS, wait_for_lease
+from proxy_site import RING_LISTENERS, RING_NETS, wait_for_lease
 
 HEADING = "## Many threads"
 WAKE_UPS_HEADING = "## Wake-ups before Linux 6.15"
@@ -70,8 +70,8 @@ def cpu_times(pid: int) -> dict[int, float]:
 
 def start_ring(stack: contextlib.ExitStack, build: Target, cores: int, driver: str) -> Running:
     members = " ".join(f"{net}.1" for net in RING_NETS)
-    text = (f'director_servers = "{members}"\ndirector_ring_tls_required = false\n'
-            f'login_plain_networks = "127.0.0.0/8"\n{build.text}{RING_LISTENER}')
+    text = (f'director_servers = "{members}"\ndirector_ring_secret_file = "{{dir}}/secret"\n'
+            f'login_plain_networks = "127.0.0.0/8"\n{build.text}{RING_LISTENERS}')
     measured = dataclasses.replace(build, text=f'cores = {cores}\nio_driver = "{driver}"\n{text}')
     other = dataclasses.replace(build, text=f'io_driver = "epoll"\n{text}', cpus="0")
     proxy, *_ = [stack.enter_context(Running(target, 0, net))
