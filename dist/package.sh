@@ -42,6 +42,11 @@ version=$(run_homing --version | cut -d' ' -f2)
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(date -d "$(sed -n '/^ -- /{s/.*>  //p;q}' dist/debian/changelog)" +%s)}
 export SOURCE_DATE_EPOCH
 
+# Two runs would share the folders below.
+mkdir -p target
+exec 9> target/package.lock
+flock 9
+
 # What both kinds hold, in one place.
 rm -rf "$work"
 mkdir -p "$work/completions" "$work/loadgen" "$out"

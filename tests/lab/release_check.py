@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """The checks that take longer than CI: release_check.py gate | periodic [PART... | status]
 
-gate      All that must pass before a release. It always runs whole.
+gate      All that must pass before a release. It always runs whole. Its labs run side by side, and their output is in
+          target/release-check.
 periodic  The other long proofs. Without a part, each runs that has not passed with today's code. release-check.txt
           keeps the last pass of each, outside git.
 
@@ -11,11 +12,13 @@ A part that fails stops no other. Needs root. Some parts need micromamba, and `a
 import datetime
 import os
 import shlex
+import shutil
 import subprocess
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import NamedTuple
+from typing import IO, NamedTuple
 
 ROOT = Path(__file__).resolve().parents[2]
 RECORD = Path("tests/lab/release-check.txt")
@@ -24,16 +27,24 @@ HEADING = "# The last pass of each part of `make periodic-check`: its commit, it
 PAGES = (":!*.md", ":!docs")
 PASSED, FAILED, UNCHECKED = "passed", "FAILED", "unchecked: the database cannot be fetched"
 
-GATE = {
+GATE_FILES = Path("target/release-check")
+# A copy, since some labs build the package again while others install it.
+DEB = GATE_FILES / "homing.deb"
+LOG_TAIL = 60
+
+# These parts of the gate keep the CPUs busy, so one runs at a time.
+ALONE = {
     "advisories": "make advisories",
     "ci": ".ci/run",
-    "packages": "make test-optimised package-test",
-    "ordinary-days": "make test-ordinary-days",
-    "director-guide": "make test-director-guide",
-    "ansible": "make test-ansible",
-    "released": "make test-released",
-    "release": "make release-test",
+    "optimised": "make test-optimised deb",
 }
+# These mostly wait. The groups run side by side, and the parts of a group in their order.
+LABS = [
+    {"ordinary-days": f"make test-ordinary-days DEB={DEB}"},
+    {"director-guide": f"make test-director-guide DEB={DEB}", "ansible": f"make test-ansible DEB={DEB}"},
+    {"released": "make test-released"},
+    {"packages": "make package-test", "release": "make release-test"},
+]
 PERIODIC = {
     "doc": "make doc",
     "oldest-rust": "make test-oldest-rust",
@@ -68,6 +79,21 @@ class Pass(NamedTuple):
     minutes: str
 
 
+class Result(NamedTuple):
+    """How a part has ended."""
+
+    outcome: str
+    minutes: int
+
+
+def minutes_since(began: float) -> int:
+    return round((time.monotonic() - began) / 60)
+
+
+def architecture() -> str:
+    return subprocess.check_output(["dpkg", "--print-architecture"], text=True).strip()
+
+
 def read_record() -> dict[str, Pass]:
     lines = RECORD.read_text().splitlines() if RECORD.exists() else []
     rows = (line.split() for line in lines if line and not line.startswith("#"))
@@ -97,28 +123,51 @@ def can_fetch_advisories() -> bool:
     return subprocess.run([*cargo, "deny", "fetch", "db"], check=False).returncode == 0
 
 
-def run(name: str, command: str) -> tuple[str, int]:
-    """Returns the outcome of a part, and its minutes."""
+def run(name: str, command: str, output: IO[str] | None = None) -> Result:
+    """Runs a part. Without a file its output is shown."""
     print(f"== {name}: {command}", flush=True)
     if name == "advisories" and not can_fetch_advisories():
-        return UNCHECKED, 0
+        return Result(UNCHECKED, 0)
     began = time.monotonic()
     # Without the options of the outer make: its ONLY would select cases of the inner one.
     environment = {key: value for key, value in os.environ.items() if key not in ("MAKEFLAGS", "ONLY")}
-    status = subprocess.run(shlex.split(command), env=environment, check=False).returncode
-    return FAILED if status else PASSED, round((time.monotonic() - began) / 60)
+    status = subprocess.run(shlex.split(command), env=environment, stdout=output, stderr=output, check=False).returncode
+    return Result(FAILED if status else PASSED, minutes_since(began))
+
+
+def run_group(labs: dict[str, str]) -> dict[str, Result]:
+    """Each lab writes to a file, whose end is shown if it fails."""
+    results = {}
+    for name, command in labs.items():
+        log = GATE_FILES / f"{name}.log"
+        with log.open("w") as output:
+            results[name] = run(name, command, output)
+        is_failed = results[name].outcome == FAILED
+        tail = log.read_text(errors="replace").splitlines()[-LOG_TAIL:] if is_failed else []
+        print("\n".join([*tail, f"== {name}: {results[name].outcome}, see {log}"]), flush=True)
+    return results
 
 
 def gate() -> None:
-    commit = current_commit()
-    outcomes = {name: run(name, command) for name, command in GATE.items()}
-    for name, (outcome, minutes) in outcomes.items():
+    commit, began = current_commit(), time.monotonic()
+    results = {name: run(name, command) for name, command in ALONE.items()}
+    shutil.rmtree(GATE_FILES, ignore_errors=True)
+    GATE_FILES.mkdir(parents=True)
+    # After a failure the package may be that of other code. The labs that need it then fail.
+    if results["optimised"].outcome == PASSED:
+        [package] = Path("target/packages").glob(f"homing_*_{architecture()}.deb")
+        shutil.copy(package, DEB)
+    with ThreadPoolExecutor(len(LABS)) as pool:
+        for group in pool.map(run_group, LABS):
+            results |= group
+    for name, (outcome, minutes) in results.items():
         print(f"{name:16}{minutes:3} min  {outcome}")
-    if failed := [name for name, (outcome, _) in outcomes.items() if outcome == FAILED]:
+    print(f"{'all':16}{minutes_since(began):3} min")
+    if failed := [name for name, result in results.items() if result.outcome == FAILED]:
         sys.exit(f"failed: {' '.join(failed)}")
     if not has_files_of(commit):
         sys.exit(f"files have changed meanwhile, so the results do not fit {commit}: repeat the run")
-    is_unchecked = outcomes["advisories"][0] == UNCHECKED
+    is_unchecked = results["advisories"].outcome == UNCHECKED
     print(f"{commit} has passed" + (", but its advisories are unchecked: run make advisories" if is_unchecked else ""))
 
 
