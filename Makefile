@@ -30,6 +30,8 @@ NEXTEST = env CARGO="$(CARGO)" sh tests/run.sh --test integration --test generat
 SELECT = selected=$$($(INTEGRATION) --list | tests/selection.py)
 # The tests that `cargo test --workspace` lacks.
 INTEROP = (test(/(^|::)interop::/) | binary(generator_interop))
+# Those that check more as root, or only then can count on io_uring.
+AS_ROOT = test(/^process::(daemon::(sandbox|threads|table_keys|state)::|demo::a_kill_after_)/)
 # What depends on the driver: the relay, its limits, and the transfer of sockets in an upgrade.
 BY_DRIVER = test(/^process::(sessions::(half_close|orderly_close|kicks)|limits::(hostile_peers|silent_clients|login_storms))::/) \
     | test(/^process::(upgrade::(sessions|unmovable_sessions)|lmtp::delivery|tls::fatal_alerts|daemon::sandbox)::/) \
@@ -44,6 +46,8 @@ WAITING = test(/::lmtp::delivery::a_(fenced_proxy|proxy_that_stood_still)_|::a_b
     | test(/::half_close::interop::|::a_session_keeps_the_place_|::upgrade::sessions::if_the_(old|new)_process_dies_/)
 # Gives tests the optimised build of the program.
 RELEASE_RUNNER = target.'cfg(target_os = \"linux\")'.runner = 'tests/with_release_build.sh'
+# Gives tests a user without root.
+USER_RUNNER = target.'cfg(target_os = \"linux\")'.runner = 'tests/without_root.sh'
 # Seconds for each fuzz target.
 SECONDS ?= 60
 # Inputs for each property test.
@@ -95,15 +99,16 @@ lint-scripts: ## shellcheck, ruff and mypy, on all scripts but those of tests/li
 
 ## What .ci/run calls beside lint, as root
 
-test: ## cargo test --workspace, then test-interop and test-driver
-	$(CARGO) test --workspace --no-fail-fast
+test: ## cargo test --workspace as a user without root, then test-interop and test-driver
+	$(CARGO) --config "$(USER_RUNNER)" test --workspace --no-fail-fast
 	$(MAKE) test-interop test-driver
 
 test-interop: ## the tests with Dovecot 2.3 and 2.4, Postfix, clients and the browser
 	sh tests/setup.sh
-	$(SELECT) && $(NEXTEST) -E "$$selected and $(INTEROP)"
+	$(SELECT) && $(NEXTEST) -E "$$selected and ($(INTEROP) | $(AS_ROOT))"
 
-test-driver: ## the relay's tests again, by epoll
+test-driver: ## the relay's tests again, by each driver
+	$(NEXTEST) -E '($(BY_DRIVER)) - ($(WAITING)) - $(INTEROP) - $(AS_ROOT)'
 	tests/without_io_uring.py $(NEXTEST) -E '($(BY_DRIVER)) - ($(WAITING))'
 
 test-optimised: ## some tests of whole processes, with the optimised build
@@ -422,7 +427,7 @@ release-test: ## make release with base images that are made here, and a check o
 	$(MAKE) deb rpm
 	PATH="/var/cache/homing/kubernetes/conda/bin:$$PATH" sh tests/lab/packages/oci.sh release
 
-release-check: ## all that must pass before a release: about two hours; as root
+release-check: ## all that must pass before a release: about an hour; as root
 	CARGO="$(CARGO)" python3 tests/lab/release_check.py gate $(ONLY)
 
 # Some parts: make periodic-check ONLY="nfs kubernetes". Only the table: make periodic-check ONLY=status
