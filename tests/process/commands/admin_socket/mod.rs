@@ -285,8 +285,10 @@ fn a_users_place_is_explained() {
     });
     stand.ok(&["backend", "drain", to, "--now", "--rate", "1"]);
     let drained = stand.drain(to)["state"].clone();
-    if why("user1")["current"] == to {
-        assert_eq!(of(&why("user1"), "drain").as_deref(), drained.as_str());
+    // The drain may move the user at any moment, so both facts come from one reply.
+    let last = why("user1");
+    if last["current"] == to {
+        assert_eq!(of(&last, "drain").as_deref(), drained.as_str());
     }
     stand.0.stop();
 }
