@@ -46,6 +46,11 @@ enum Obstacle {
 }
 
 impl AutoAdd {
+    /// Whether no backend waits to join.
+    pub fn is_empty(&self) -> bool {
+        self.candidates.is_empty()
+    }
+
     /// Whether the socket of this token is one of these probes.
     pub fn owns(&self, token: u32) -> bool {
         self.probing.contains_key(&token)

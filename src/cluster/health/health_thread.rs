@@ -50,7 +50,7 @@ use homing_user_table::UserTable;
 use homing_wire::health::MarkLine;
 use homing_wire::identity::{BackendId, BackendService};
 
-/// How often is decided.
+/// How often is decided, unless [all is calm](Worker::is_calm).
 const TICK: u64 = Mono::SECOND / 4;
 /// How often the others are told, if nothing is new.
 const HEARTBEAT_INTERVAL: u64 = Mono::SECOND;
@@ -261,8 +261,12 @@ impl Worker {
             self.end_late_probes();
             if self.next_tick <= self.now {
                 self.next_tick = self.now.after(TICK);
-                self.tick();
-                self.refresh_held_users();
+                if self.now < self.next_beat && self.is_calm() {
+                    self.begin_probes();
+                } else {
+                    self.tick();
+                    self.refresh_held_users();
+                }
             }
         } else {
             self.refresh_held_users();
@@ -291,6 +295,11 @@ impl Worker {
             && !self.health.has_taken_down()
     }
 
+    /// Nothing needs a tick before the next heartbeat. Probes still begin in time.
+    fn is_calm(&self) -> bool {
+        self.probing.is_empty() && self.auto_add.is_empty() && self.health.is_calm(self.now)
+    }
+
     fn handle_event(&mut self, token: u32, event: Event) {
         if self.probing.contains_key(&token) {
             self.probe_goes_on(token, event);
@@ -308,11 +317,17 @@ impl Worker {
             return IDLE;
         }
         let late = self.probing.values().map(|it| it.running.deadline).min();
-        let next = late.map_or(self.next_tick, |late| late.min(self.next_tick));
+        let mut next = late.map_or(self.next_tick, |late| late.min(self.next_tick));
+        if self.is_calm() {
+            let probe = self.health.next_due().unwrap_or(self.next_beat);
+            next = next.max(probe.min(self.next_beat));
+        }
         Duration::from_nanos(next.since(clock::mono()))
     }
 
     fn read_mailbox(&mut self) {
+        // A message gets the next tick, also while all is calm.
+        self.next_beat = self.now;
         let handle = Arc::clone(&self.setup.handle);
         for message in handle.mailbox.take() {
             match message {

@@ -14,6 +14,7 @@
 //! | `quorum` | the result of the votes, and which proxy is the leader |
 //! | `observation`, `transitions` | the state of a backend, and the table of what follows. Begin here |
 //! | `decide` | one turn of that state machine |
+//! | `calm` | when one turn a second is enough |
 //! | `overrides` | operators' commands |
 //! | `explain`, `decision` | why a backend is in its state, and the words for it |
 //! | `floor` | how many backends of a tag stay in service |
@@ -51,6 +52,7 @@ use homing_wire::ring::MemberId;
 use renumbering::Renumbering;
 
 pub mod already_sent;
+mod calm;
 pub mod candidates;
 pub mod check;
 mod condition;

@@ -251,7 +251,11 @@ impl World {
         if let Some(result) = self.commands.result(at, now) {
             node.health.fence_ended(result, now);
         }
-        let steps = node.health.look(view, &mut next, now, wall);
+        let rests = node.health.is_calm(now) && !now.0.is_multiple_of(Mono::SECOND);
+        let steps = match rests {
+            true => Vec::new(),
+            false => node.health.look(view, &mut next, now, wall),
+        };
         for probe in node.health.due(100, &mut next, now) {
             let part = node.partly.get(&probe.backend).copied().unwrap_or(0);
             let fails = node.blind.contains(&probe.backend)

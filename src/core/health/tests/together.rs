@@ -477,3 +477,30 @@ fn a_return_that_lacks_a_quorum_is_named() {
     let rows = world.nodes[0].health.rows(world.now);
     assert_eq!(rows[0].exception, Some(RecoveryException::NoQuorum));
 }
+
+#[test]
+fn the_calm_ends_with_the_first_failed_probe_of_any_proxy_and_with_its_loss() {
+    let is_calm = |world: &World| world.nodes[0].health.is_calm(world.now);
+    let mut world = World::new(3, 4, &policy());
+    assert!(!is_calm(&world));
+    world.run(SOON);
+    assert!(is_calm(&world));
+
+    world.nodes[2].blind.insert(ip(2));
+    let has_failed = |world: &World| {
+        let mut watches = world.nodes[2].health.watches.values();
+        watches.any(|watch| watch.failing.is_some())
+    };
+    for _ in 0..SOON * Mono::SECOND / TICK {
+        assert_eq!(is_calm(&world), !has_failed(&world));
+        world.run_ticks(1);
+    }
+    assert!(!is_calm(&world));
+
+    world.nodes[2].blind.clear();
+    world.run(SOON);
+    assert!(is_calm(&world));
+    world.kill(2);
+    world.run(SOON);
+    assert!(!is_calm(&world));
+}
