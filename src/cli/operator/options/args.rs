@@ -254,12 +254,19 @@ pub(crate) struct HealthArgs {
     pub(crate) common: AdminOptions,
     /// Only these backends: an address, name:HOST, a host name, or a range such as 10.2.0.1-10.2.0.20.
     pub(crate) host: Option<String>,
+    /// The host behind a mistyped subcommand. Without this clap would call that host a subcommand.
+    #[arg(hide = true, value_name = "HOST", value_parser = after_unknown_subcommand)]
+    _second_word: Option<String>,
     /// Wait until the backends pass all their checks at this proxy.
     #[arg(long)]
     pub(crate) wait: bool,
     /// How long to wait, such as "5 min" or 300. The command then fails.
     #[arg(long, value_name = "TIME", default_value = "10 min", requires = "wait", value_parser = values::seconds)]
     pub(crate) timeout: NonZeroU32,
+}
+
+fn after_unknown_subcommand(_: &str) -> Result<String, &'static str> {
+    Err("name one host or range, or put hold, release or overrule before it")
 }
 
 #[derive(Subcommand, Debug)]
