@@ -20,7 +20,9 @@ def intervals(path):
         histogram = reader.get_next_interval_histogram()
         if histogram is None:
             return
-        yield histogram
+        # A line with a tag has another kind of request.
+        if histogram.get_tag() is None:
+            yield histogram
 
 
 def steps_of(histogram):

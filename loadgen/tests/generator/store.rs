@@ -15,7 +15,7 @@ pub enum Fault {
     Double,
     /// It saves the mail for [`OTHER_USER`] too.
     Misdeliver,
-    /// It saves the mail, and tells no session.
+    /// It tells no session of any mail. A session would find a single silent one while it fetches the one before.
     KeepQuiet,
     /// It saves the mail, and closes the connection without a reply.
     HangUp,
@@ -159,9 +159,6 @@ impl Store {
             };
             for user in users {
                 state.save(user, text);
-                if fault == Fault::KeepQuiet {
-                    state.idling.retain(|(name, _)| name != user);
-                }
                 state.announce(user);
             }
         }
@@ -195,6 +192,11 @@ impl Store {
                     reply = format!(
                         "* {known} EXISTS\r\n* OK [UIDVALIDITY 1]\r\n* OK [UIDNEXT {next}]\r\n"
                     );
+                }
+                ["IDLE"] if self.fault == Fault::KeepQuiet => {
+                    tag.clone_into(&mut idle_tag);
+                    stream.write_all(b"+ idling\r\n")?;
+                    continue;
                 }
                 ["IDLE"] => {
                     tag.clone_into(&mut idle_tag);
