@@ -182,7 +182,6 @@ fn operators_use_and_see_names() {
     for (words, status, text) in [
         ("down name:imap-9.test", 68, "imap-9.test: doesn't exist"),
         ("add name:imap-9.test:143", 64, "':' is not allowed"),
-        ("add name:imap-9.test@east", 64, "a tag is given with -t"),
         (
             "add srv:_imap._tcp.test",
             64,

@@ -86,7 +86,7 @@ fn lists_with_commas_become_arrays() {
 
 #[test]
 fn names_may_have_any_letter_case() {
-    let listener = format!("{BACKENDS}[[listener]]\naddress = '10.1.0.2:1'\n");
+    let listener = format!("{BACKENDS}[[listener]]\naddress = '10.1.0.2:1'\nallow = '10.1.0.3'\n");
     for kind in ["IMAP", "AuthReply", "ManageSieve"] {
         check_advice(&listener, &format!("type = {kind}"));
     }

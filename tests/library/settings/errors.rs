@@ -573,20 +573,21 @@ fn two_listeners_at_one_place() {
             "director_mail_servers = '::1'\n[[listener]]\ntype = 'authreply'\n{a}\n[[listener]]\ntype = 'authreply'\n{b}\n"
         )
     };
-    let want = |a: &str, b: &str| {
+    let on_tcp = |address: &str| format!("address = '{address}'\nallow = '10.0.0.2 ::1'");
+    let want = |line: u8, a: &str, b: &str| {
         vec![format!(
-            "t.toml:7: listener: Two listeners on the same address or path: {a} and {b}"
+            "t.toml:{line}: listener: Two listeners on the same address or path: {a} and {b}"
         )]
     };
     assert_eq!(
         errors(&two("path = '/a/b'", "path = '/a//b'")),
-        want("/a/b", "/a/b")
+        want(7, "/a/b", "/a/b")
     );
     assert_eq!(
-        errors(&two("address = '*:1'", "address = '10.0.0.1:1'")),
-        want("0.0.0.0:1", "10.0.0.1:1")
+        errors(&two(&on_tcp("*:1"), &on_tcp("10.0.0.1:1"))),
+        want(8, "0.0.0.0:1", "10.0.0.1:1")
     );
-    let text = two("address = '*:1'", "address = '[::]:1'");
+    let text = two(&on_tcp("*:1"), &on_tcp("[::]:1"));
     assert!(parse(Path::new("t"), &text, &Lab, &Sockets::FromSettings).is_ok());
     let text = "director_mail_servers = '::1'\n[listener]\ntype = 'login'";
     assert_eq!(

@@ -178,7 +178,7 @@ impl Stage {
     /// A listener's table with these lines, and with `allow` where the type needs it.
     fn table(&self, site: &Site, place: Place, lines: &str) -> String {
         let kind = place.kind;
-        let needs_list = "admin http lmtp doveadm quota-status login userdb"
+        let needs_list = "admin http lmtp doveadm quota-status login userdb authreply notify"
             .split(' ')
             .any(|name| name == kind);
         let mut table = format!("[[listener]]\ntype = '{kind}'\n{lines}\n");

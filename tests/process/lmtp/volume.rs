@@ -1,7 +1,6 @@
 //! LMTP with ten times the usual: large messages, many recipients, many connections. Memory stays bounded, and a refusal
 //! past a limit waits for nothing. `make test-deliveries` runs these with the full sizes.
 
-use std::collections::BTreeSet;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::Command;
@@ -9,11 +8,10 @@ use std::sync::{Arc, LazyLock};
 use std::thread;
 
 use homing_kit::e2e::{Site, backend_address, status_field};
-use nix::sys::signal::Signal;
 use parking_lot::Mutex;
 
 use homing_kit::standalone::client::Client;
-use homing_kit::standalone::{Homing, many_descriptors, wait_until};
+use homing_kit::standalone::{Homing, many_descriptors};
 use homing_kit::tier::{LMTP_BACKEND_PORT, Tier};
 
 const MB: usize = 1 << 20;
@@ -317,67 +315,6 @@ fn under_a_memory_cap_long_lists_are_cut_to_100_recipients_and_then_new_messages
     proxy.deliver(&users(0..1000), LINE);
 }
 
-/// Descriptors for 100 clients, beside the least reserve.
-const FEW_DESCRIPTORS: usize = 512 + 200;
-
-/// The reserve may lose a descriptor or two for each thread, since they count in pairs.
-#[track_caller]
-fn assert_reserve_is_left(proxy: &Measured, idle: usize) {
-    let taken = proxy.tier.proxies[0].descriptors() - idle;
-    assert!((100..=200 + 4).contains(&taken), "{taken}");
-}
-
-#[test]
-fn messages_for_many_backends_leave_the_reserve_of_descriptors_alone() {
-    let settings = [("cores", "2"), ("lmtp_backend_max_connections", "500")];
-    let proxy = Measured::start(20, FEW_DESCRIPTORS, &settings);
-    let homing = &proxy.tier.proxies[0];
-    let idle = homing.descriptors();
-    let mut clients = Vec::from_iter((0..40).map(|_| proxy.connect()));
-    // All envelopes arrive in one turn.
-    homing.signal(Signal::SIGSTOP);
-    for client in &mut clients {
-        send_envelope(client, &users(0..60), LINE);
-    }
-    homing.signal(Signal::SIGCONT);
-    for client in &mut clients {
-        expect(client, "250 ", 1);
-        let codes = BTreeSet::from_iter((0..60).map(|_| client.line()[..3].to_owned()));
-        let codes = Vec::from_iter(codes).join(" ");
-        assert!(codes == "250" || codes == "250 451", "{codes}");
-    }
-    assert_reserve_is_left(&proxy, idle);
-}
-
-#[test]
-fn each_client_of_a_full_proxy_has_descriptors_for_a_backend_and_the_spool() {
-    let settings = [
-        ("cores", "2"),
-        ("lmtp_backend_max_connections", "500"),
-        ("lmtp_spool_memory", "\"1 M\""),
-    ];
-    let proxy = Measured::start(1, FEW_DESCRIPTORS, &settings);
-    let idle = proxy.tier.proxies[0].descriptors();
-    let greeted = (0..200).map_while(|_| {
-        let (client, greeting) = Client::connect(proxy.tier.lmtp(0));
-        greeting.starts_with("220 ").then_some(client)
-    });
-    let mut clients = Vec::from_iter(greeted);
-    // Too large for its eighth of lmtp_spool_memory.
-    let size = 2000 * LINE;
-    for client in &mut clients {
-        send_envelope(client, &users(0..1), size);
-        expect(client, "250 ", 2);
-        send_text(client, size);
-    }
-    let with_files = 3 * clients.len();
-    wait_until("all messages are in files", || {
-        // `idle` may have counted both connections of the first delivery.
-        proxy.tier.proxies[0].descriptors() + 2 >= idle + with_files
-    });
-    assert_reserve_is_left(&proxy, idle);
-}
-
 #[test]
 fn five_hundred_connections_have_their_messages_under_way_at_once() {
     let (size, users) = (size(20_000, 2 * MB), users(0..500));
@@ -456,4 +393,76 @@ fn a_full_spool_a_busy_backend_and_a_full_proxy_refuse_at_once() {
     first.send_raw(b"BDAT 0 LAST\r\n");
     expect(&mut first, "250 ", 1);
     proxy.assert_stored(&users(0..1), size);
+}
+
+/// Only root may count the descriptors of a process that holds passwords.
+#[cfg(feature = "interop")]
+mod interop {
+    use std::collections::BTreeSet;
+
+    use homing_kit::standalone::wait_until;
+    use nix::sys::signal::Signal;
+
+    use super::*;
+
+    /// Descriptors for 100 clients, beside the least reserve.
+    const FEW_DESCRIPTORS: usize = 512 + 200;
+
+    /// The reserve may lose a descriptor or two for each thread, since they count in pairs.
+    #[track_caller]
+    fn assert_reserve_is_left(proxy: &Measured, idle: usize) {
+        let taken = proxy.tier.proxies[0].descriptors() - idle;
+        assert!((100..=200 + 4).contains(&taken), "{taken}");
+    }
+
+    #[test]
+    fn messages_for_many_backends_leave_the_reserve_of_descriptors_alone() {
+        let settings = [("cores", "2"), ("lmtp_backend_max_connections", "500")];
+        let proxy = Measured::start(20, FEW_DESCRIPTORS, &settings);
+        let homing = &proxy.tier.proxies[0];
+        let idle = homing.descriptors();
+        let mut clients = Vec::from_iter((0..40).map(|_| proxy.connect()));
+        // All envelopes arrive in one turn.
+        homing.signal(Signal::SIGSTOP);
+        for client in &mut clients {
+            send_envelope(client, &users(0..60), LINE);
+        }
+        homing.signal(Signal::SIGCONT);
+        for client in &mut clients {
+            expect(client, "250 ", 1);
+            let codes = BTreeSet::from_iter((0..60).map(|_| client.line()[..3].to_owned()));
+            let codes = Vec::from_iter(codes).join(" ");
+            assert!(codes == "250" || codes == "250 451", "{codes}");
+        }
+        assert_reserve_is_left(&proxy, idle);
+    }
+
+    #[test]
+    fn each_client_of_a_full_proxy_has_descriptors_for_a_backend_and_the_spool() {
+        let settings = [
+            ("cores", "2"),
+            ("lmtp_backend_max_connections", "500"),
+            ("lmtp_spool_memory", "\"1 M\""),
+        ];
+        let proxy = Measured::start(1, FEW_DESCRIPTORS, &settings);
+        let idle = proxy.tier.proxies[0].descriptors();
+        let greeted = (0..200).map_while(|_| {
+            let (client, greeting) = Client::connect(proxy.tier.lmtp(0));
+            greeting.starts_with("220 ").then_some(client)
+        });
+        let mut clients = Vec::from_iter(greeted);
+        // Too large for its eighth of lmtp_spool_memory.
+        let size = 2000 * LINE;
+        for client in &mut clients {
+            send_envelope(client, &users(0..1), size);
+            expect(client, "250 ", 2);
+            send_text(client, size);
+        }
+        let with_files = 3 * clients.len();
+        wait_until("all messages are in files", || {
+            // `idle` may have counted both connections of the first delivery.
+            proxy.tier.proxies[0].descriptors() + 2 >= idle + with_files
+        });
+        assert_reserve_is_left(&proxy, idle);
+    }
 }

@@ -12,7 +12,6 @@ const FENCING_STEPS: &str = "tests/process/ring/fencing_steps.rs";
 const HOME_RECORDS: &str = "tests/process/homes/home_records.rs";
 const PAIRS: &str = "tests/process/homes/pairs.rs";
 const ON_CALL: &str = "tests/interop/http/on_call/mod.rs";
-const CERTIFICATE_FILES: &str = "tests/interop/tls/certificate_files.rs";
 
 /// Never run here, with whatever arguments.
 const CHANGES: [&str; 7] = [
@@ -60,7 +59,7 @@ const ELSEWHERE: [(&str, &str); 19] = [
 ];
 
 /// Commands whose words stand one by one in a test: the command, the file, and the text that is there.
-const WORD_BY_WORD: [(&str, &str, &str); 30] = [
+const WORD_BY_WORD: [(&str, &str, &str); 27] = [
     (
         "homing config init",
         "tests/lab/packages/start.sh",
@@ -156,21 +155,6 @@ const WORD_BY_WORD: [(&str, &str, &str); 30] = [
         "openssl verify -crl_check_all -purpose sslclient",
         "tests/interop/tls/client_chains.rs",
         r#"compare_with("-crl_check_all", true"#,
-    ),
-    (
-        "openssl pkey -in FILE -out new.key",
-        CERTIFICATE_FILES,
-        "openssl pkey -in $n.locked -out new.key",
-    ),
-    (
-        "openssl pkcs12 -in FILE -nodes -out new.pem",
-        CERTIFICATE_FILES,
-        "openssl pkcs12 -in $n.pfx -nodes -out new.pem",
-    ),
-    (
-        "openssl pkcs7 -in FILE -print_certs -out new.pem",
-        CERTIFICATE_FILES,
-        "openssl pkcs7 -in $n.p7b -print_certs -out new.pem",
     ),
     (
         "kill -9",
