@@ -376,7 +376,7 @@ screenshots: ## the dashboard's picture in docs/images; as root
 	$(CARGO) build --release --workspace
 	python3 tests/lab/screenshot.py target/release/homing docs/images/dashboard.png
 
-pgo: ## records the profile by which packages are optimised, in dist/pgo: twenty minutes; as root
+pgo: ## records the profile by which packages are optimised, in dist/pgo: twenty minutes; as root, with llvm-tools
 	sh tests/setup.sh pgo
 	$(LOAD_BUILD)
 	CARGO="$(CARGO)" python3 benches/pgo.py

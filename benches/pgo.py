@@ -5,7 +5,8 @@ It builds Homing and the bare relay with counters, and gives them the loads of `
 director. Homing runs by both drivers, since containers get epoll. The counts differ from run to run. So the profile is
 part of the source, and the build stays reproducible.
 
-Needs root, and what `make pgo` builds and installs before.
+Needs root, and what `make pgo` builds and installs before. It also needs the llvm-profdata of the compiler's own LLVM:
+`rustup component add llvm-tools`, or LLVM_PROFDATA=PROGRAM.
 """
 
 import contextlib
@@ -13,7 +14,6 @@ import dataclasses
 import lzma
 import os
 import pathlib
-import re
 import shutil
 import subprocess
 import sys
@@ -39,6 +39,15 @@ LOOKUPS = 10_000
 RELAY_SECONDS = 60
 
 
+def profdata() -> pathlib.Path:
+    """The tool that merges the counts. Their format changes with LLVM's version."""
+    libraries = subprocess.check_output(["rustc", "--print", "target-libdir"], text=True).strip()
+    tool = os.environ.get("LLVM_PROFDATA") or f"{libraries}/../bin/llvm-profdata"
+    if not (found := shutil.which(tool)):
+        sys.exit(f"benches/pgo.py: there is no {tool}: run `rustup component add llvm-tools`, or set LLVM_PROFDATA")
+    return pathlib.Path(found)
+
+
 def build() -> None:
     flags = {"RUSTFLAGS": f"-Cprofile-generate={INSTRUMENTED}", "CARGO_TARGET_DIR": str(INSTRUMENTED)}
     # The counters are in place before the link, which would take longest at the full level.
@@ -56,10 +65,10 @@ def train_proxy(driver: str) -> None:
     for case in proxies.CASES:
         proxies.measure_case(case, 1, [homing], LOAD)
     proxy_site.table([homing], set(), 1, proxy_site.Programs(LOAD, proxy_rig.RELEASE / "loadgen"))
-    homing = dataclasses.replace(homing, text=settings + proxy_deliveries.HOMING, ports=(proxy_deliveries.PORT,))
     for delivery in proxy_deliveries.CASES:
         with proxy_deliveries.backends(proxy_deliveries.server_tls() if delivery.has_starttls else None):
-            proxy_deliveries.measure([homing], 1, proxy_rig.RELEASE / "loadgen", delivery)
+            lmtp = proxy_deliveries.homing_for(delivery, homing, settings)
+            proxy_deliveries.measure([lmtp], 1, proxy_rig.RELEASE / "loadgen", delivery)
 
 
 def train_director(driver: str) -> None:
@@ -80,21 +89,19 @@ def train_relay() -> None:
         relay.process.wait(2 * RELAY_SECONDS)
 
 
-def record(folder: pathlib.Path) -> None:
+def record(folder: pathlib.Path, tool: pathlib.Path) -> None:
     """Merges the counts. Functions that have not run are left out, so they are compiled as usual, not for size."""
     files = [file for file in folder.glob("*.profraw") if file.stat().st_size]
     if len(files) != len([HOMING, RELAY]):
         sys.exit(f"benches/pgo.py: Homing and the relay should each have written their counts, but there are {files}")
-    compiler = subprocess.run(["rustc", "-vV"], check=True, capture_output=True, text=True).stdout
-    llvm = re.findall(r"LLVM version: (\d+)", compiler)[0]
     merged = folder / "merged"
-    subprocess.run([f"llvm-profdata-{llvm}", "merge", "--sparse", "--output", merged, *files], check=True)
+    subprocess.run([tool, "merge", "--sparse", "--output", merged, *files], check=True)
     RECORD.mkdir(exist_ok=True)
     (RECORD / "profdata.xz").write_bytes(lzma.compress(merged.read_bytes()))
     (RECORD / "inputs.txt").write_bytes(subprocess.run([CARGO, "--pgo-inputs"], check=True, capture_output=True).stdout)
 
 
-def train() -> None:
+def train(tool: pathlib.Path) -> None:
     proxy_rig.descriptors()
     with tempfile.TemporaryDirectory() as name, proxy_rig.backends(proxy_rig.RELEASE / "loadgen"):
         folder = pathlib.Path(name)
@@ -105,9 +112,14 @@ def train() -> None:
             train_proxy(driver)
             train_director(driver)
         train_relay()
-        record(folder)
+        record(folder, tool)
+
+
+def main() -> None:
+    tool = profdata()
+    build()
+    train(tool)
 
 
 if __name__ == "__main__":
-    build()
-    train()
+    main()

@@ -378,7 +378,7 @@ if [ "${1:-}" = counts ]; then
 fi
 if [ "${1:-}" = pgo ]; then
 	dovecot_packages=
-	other_packages="python3 util-linux openssl llvm-$(rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')"
+	other_packages="python3 util-linux openssl"
 	[ -n "$(missing_packages)" ] || exit 0
 fi
 [ "$(id -u)" = 0 ] || not_root
