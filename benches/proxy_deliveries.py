@@ -18,6 +18,7 @@ from collections.abc import Iterator
 
 import figures
 import proxy_rig
+import proxy_targets
 from proxy_rig import Running, Target
 
 HEADING = "## LMTP proxies"
@@ -54,7 +55,6 @@ CASES = [
 
 HOMING = """
 director_mail_servers = "{backends}"
-ssl_client_ca_file = "{dir}/ca.pem"
 user = "nobody"
 
 [[listener]]
@@ -207,18 +207,24 @@ def measure(targets: list[Target], rounds: int, loadgen: pathlib.Path, case: Cas
     return found
 
 
+def homing_for(case: Case, build: Target, settings: str = "") -> Target:
+    """A named CA makes STARTTLS a requirement."""
+    verify = proxy_targets.VERIFY if case.has_starttls else ""
+    return dataclasses.replace(build, text=settings + verify + HOMING, ports=(PORT,))
+
+
 def table(builds: list[Target], rounds: int, loadgen: pathlib.Path) -> str:
     """Measures each build of Homing beside Dovecot."""
-    homings = [dataclasses.replace(build, text=HOMING, ports=(PORT,)) for build in builds]
     rows = []
     for case in CASES:
+        homings = [homing_for(case, build) for build in builds]
         dovecot = DOVECOT_WITH_STARTTLS if case.has_starttls else DOVECOT
         with backends(server_tls() if case.has_starttls else None):
             found = measure([*homings, dovecot], rounds, loadgen, case)
         ratios = figures.ratios(found["homing"], found["dovecot"])
         times = [f"{statistics.median(used):,.0f} µs" for used in found.values()]
         rows.append([case.name, *times, figures.spread(ratios), case.limit, figures.verdict(ratios, case.limit)])
-    names = [target.name for target in [*homings, DOVECOT]]
+    names = [target.name for target in [*builds, DOVECOT]]
     return str(figures.table(["CPU time", *names, "Homing / Dovecot", "at most", "reached"], rows))
 
 

@@ -177,6 +177,7 @@ class Running:
         backend_certificate().write(self.folder)
         (self.folder / "secret").touch(0o600)
         (self.folder / "secret").write_text(RING_SECRET)
+        shutil.chown(self.folder / "secret", "nobody")
         seen = f"/tmp/{self.folder.name}" if target.inside else str(self.folder)
         values = {"dir": seen, "file": f"{seen}/{target.file}", "address": self.address, "auth": BACKENDS[0],
                   "backends": " ".join(BACKENDS)}
