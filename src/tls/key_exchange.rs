@@ -1,4 +1,4 @@
-//! Chooses the group of the TLS key exchange.
+//! Chooses the group of the TLS key exchange, and the order of the cipher suites.
 //!
 //! A rustls server prefers P-384 to X25519 and P-256, whatever the configured order. Common clients list P-384 but send
 //! no key share for it. That would cost a second round trip, and more than twice the CPU time. So a server offers the
@@ -10,7 +10,7 @@ use homing_wire::tls::TlsPolicy;
 use rustls::crypto::aws_lc_rs::{default_provider, kx_group};
 use rustls::crypto::{CryptoProvider, SupportedKxGroup};
 use rustls::server::ProducesTickets;
-use rustls::{Error, ServerConfig};
+use rustls::{CipherSuite, Error, ServerConfig};
 
 type Groups = &'static [&'static dyn SupportedKxGroup];
 
@@ -20,6 +20,9 @@ static POST_QUANTUM: Groups = &[kx_group::X25519MLKEM768];
 static FAST: Groups = &[kx_group::X25519, kx_group::SECP256R1];
 /// The slow groups, for peers that have no other.
 static SLOW: Groups = &[kx_group::SECP384R1, &crate::p521::P521];
+
+/// Offered first, as browsers do. CPUs have instructions for its SHA-256, and few for the SHA-384 of AES-256.
+const FIRST_SUITE: CipherSuite = CipherSuite::TLS13_AES_128_GCM_SHA256;
 
 /// A provider with all groups. A client sends key shares for X25519MLKEM768 and X25519, so both take one round trip.
 pub fn all_groups() -> Arc<CryptoProvider> {
@@ -40,6 +43,7 @@ fn provider(groups: &[Groups], policy: &TlsPolicy) -> Arc<CryptoProvider> {
     let (groups, suites) = (&mut provider.kx_groups, &mut provider.cipher_suites);
     groups.retain(|it| !policy.excluded_groups.contains(&it.name().into()));
     suites.retain(|it| !policy.excluded_suites.contains(&it.suite().into()));
+    suites.sort_by_key(|it| it.suite() != FIRST_SUITE);
     Arc::new(provider)
 }
 

@@ -6,7 +6,7 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 
-use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+use aws_lc_rs::aead::{AES_128_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use homing_kit::authority::Authority;
 use homing_kit::tls_client::trusting;
 use homing_kit::wrong_password;
@@ -29,7 +29,8 @@ const ILLEGAL_PARAMETER: u8 = 47;
 const INTERNAL_ERROR: u8 = 80;
 const RECORD_LAYERS: [&str; 2] = ["'homing'", "'rustls'"];
 
-/// Sends `text` and a fatal alert in one write. The connection has TLS 1.3 with AES-256-GCM.
+/// Sends `text` and a fatal alert in one write. The connection has TLS 1.3 with AES-128-GCM, which Homing
+/// offers first.
 fn send_with_alert(mut tls: Connection, socket: &mut TcpStream, text: &str, alert: u8) {
     let mut bytes = Vec::new();
     tls.writer().write_all(text.as_bytes()).unwrap();
@@ -38,10 +39,10 @@ fn send_with_alert(mut tls: Connection, socket: &mut TcpStream, text: &str, aler
     }
     // rustls sends no alert on demand.
     let (sequence, secrets) = tls.dangerous_extract_secrets().unwrap().tx;
-    let ConnectionTrafficSecrets::Aes256Gcm { key, iv } = secrets else {
+    let ConnectionTrafficSecrets::Aes128Gcm { key, iv } = secrets else {
         panic!("another cipher");
     };
-    let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key.as_ref()).unwrap());
+    let key = LessSafeKey::new(UnboundKey::new(&AES_128_GCM, key.as_ref()).unwrap());
     let nonce = Nonce::assume_unique_for_key(cipher::Nonce::new(&iv, sequence).0);
     let header = [23, 3, 3, 0, 19];
     let mut content = vec![2, alert, 21];
