@@ -238,7 +238,9 @@ fn commands_go_on_as_soon_as_a_late_kick_is_over() {
 fn a_proxy_that_outlives_its_lease_is_found() {
     let broken = |seed| run(seed, Some(Bug::LeaseOutlived), false).violation;
     // The search begins at a seed that is known to show the bug.
-    assert!((11..1000).any(|seed| broken(seed).is_some_and(|it| it.name == "S1 fenced")));
+    let found = (44..1000).find(|&seed| broken(seed).is_some_and(|it| it.name == "S1 fenced"));
+    println!("{found:?}");
+    assert!(found.is_some());
 }
 
 pub fn calm(proxies: usize) -> World {

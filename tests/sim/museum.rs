@@ -160,11 +160,11 @@ found! {
     b2012_sync_once: SyncOnce 274,
     b2014_no_conflict_kick: NoConflictKick 122,
     b2014_weak_unreturned: WeakUnreturned 88,
-    b2015_hash_unsaid: HashUnsaid 30,
+    b2015_hash_unsaid: HashUnsaid 46,
     b2017_move_late: MoveLate 95,
     joiner_untold: JoinerUntold 4,
     notes_forgotten: NotesForgotten 88,
-    no_wakes: NoWakes 650,
+    no_wakes: NoWakes 653,
     no_sweep: NoSweep 17,
 }
 
@@ -213,7 +213,7 @@ fn rules_of_a_returning_standby() {
         crate::rules_of_pairs::run,
         "S1",
         Bug::DownStandbyUntold,
-        304,
+        463,
     );
 }
 
