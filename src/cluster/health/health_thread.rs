@@ -50,7 +50,7 @@ use homing_user_table::UserTable;
 use homing_wire::health::MarkLine;
 use homing_wire::identity::{BackendId, BackendService};
 
-/// How often is decided, unless [all is calm](Worker::is_calm).
+/// How often is decided, except in the steady state.
 const TICK: u64 = Mono::SECOND / 4;
 /// How often the others are told, if nothing is new.
 const HEARTBEAT_INTERVAL: u64 = Mono::SECOND;
@@ -261,7 +261,7 @@ impl Worker {
             self.end_late_probes();
             if self.next_tick <= self.now {
                 self.next_tick = self.now.after(TICK);
-                if self.now < self.next_beat && self.is_calm() {
+                if self.now < self.next_beat && self.is_steady() {
                     self.begin_probes();
                 } else {
                     self.tick();
@@ -296,8 +296,8 @@ impl Worker {
     }
 
     /// Nothing needs a tick before the next heartbeat. Probes still begin in time.
-    fn is_calm(&self) -> bool {
-        self.probing.is_empty() && self.auto_add.is_empty() && self.health.is_calm(self.now)
+    fn is_steady(&self) -> bool {
+        self.probing.is_empty() && self.auto_add.is_empty() && self.health.is_steady(self.now)
     }
 
     fn handle_event(&mut self, token: u32, event: Event) {
@@ -318,7 +318,7 @@ impl Worker {
         }
         let late = self.probing.values().map(|it| it.running.deadline).min();
         let mut next = late.map_or(self.next_tick, |late| late.min(self.next_tick));
-        if self.is_calm() {
+        if self.is_steady() {
             let probe = self.health.next_due().unwrap_or(self.next_beat);
             next = next.max(probe.min(self.next_beat));
         }
@@ -326,7 +326,7 @@ impl Worker {
     }
 
     fn read_mailbox(&mut self) {
-        // A message gets the next tick, also while all is calm.
+        // A message gets the next tick, also in the steady state.
         self.next_beat = self.now;
         let handle = Arc::clone(&self.setup.handle);
         for message in handle.mailbox.take() {

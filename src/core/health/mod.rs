@@ -14,7 +14,7 @@
 //! | `quorum` | the result of the votes, and which proxy is the leader |
 //! | `observation`, `transitions` | the state of a backend, and the table of what follows. Begin here |
 //! | `decide` | one turn of that state machine |
-//! | `calm` | when one turn a second is enough |
+//! | `steady_state` | when one turn a second is enough |
 //! | `overrides` | operators' commands |
 //! | `explain`, `decision` | why a backend is in its state, and the words for it |
 //! | `floor` | how many backends of a tag stay in service |
@@ -52,7 +52,6 @@ use homing_wire::ring::MemberId;
 use renumbering::Renumbering;
 
 pub mod already_sent;
-mod calm;
 pub mod candidates;
 pub mod check;
 mod condition;
@@ -77,6 +76,7 @@ pub mod rows;
 mod shared_failures;
 mod signs;
 mod standby;
+mod steady_state;
 mod transitions;
 mod trust;
 mod under_way;

@@ -251,7 +251,7 @@ impl World {
         if let Some(result) = self.commands.result(at, now) {
             node.health.fence_ended(result, now);
         }
-        let rests = node.health.is_calm(now) && !now.0.is_multiple_of(Mono::SECOND);
+        let rests = node.health.is_steady(now) && !now.0.is_multiple_of(Mono::SECOND);
         let steps = match rests {
             true => Vec::new(),
             false => node.health.look(view, &mut next, now, wall),

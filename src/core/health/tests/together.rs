@@ -479,12 +479,12 @@ fn a_return_that_lacks_a_quorum_is_named() {
 }
 
 #[test]
-fn the_calm_ends_with_the_first_failed_probe_of_any_proxy_and_with_its_loss() {
-    let is_calm = |world: &World| world.nodes[0].health.is_calm(world.now);
+fn the_steady_state_ends_with_the_first_failed_probe_of_any_proxy_and_with_its_loss() {
+    let is_steady = |world: &World| world.nodes[0].health.is_steady(world.now);
     let mut world = World::new(3, 4, &policy());
-    assert!(!is_calm(&world));
+    assert!(!is_steady(&world));
     world.run(SOON);
-    assert!(is_calm(&world));
+    assert!(is_steady(&world));
 
     world.nodes[2].blind.insert(ip(2));
     let has_failed = |world: &World| {
@@ -492,15 +492,15 @@ fn the_calm_ends_with_the_first_failed_probe_of_any_proxy_and_with_its_loss() {
         watches.any(|watch| watch.failing.is_some())
     };
     for _ in 0..SOON * Mono::SECOND / TICK {
-        assert_eq!(is_calm(&world), !has_failed(&world));
+        assert_eq!(is_steady(&world), !has_failed(&world));
         world.run_ticks(1);
     }
-    assert!(!is_calm(&world));
+    assert!(!is_steady(&world));
 
     world.nodes[2].blind.clear();
     world.run(SOON);
-    assert!(is_calm(&world));
+    assert!(is_steady(&world));
     world.kill(2);
     world.run(SOON);
-    assert!(!is_calm(&world));
+    assert!(!is_steady(&world));
 }

@@ -8,7 +8,7 @@ use crate::Mono;
 impl Health {
     /// Whether all backends are in service, all checks pass here, all other proxies vote so, and nothing is under way.
     /// One [`Health::look`] a second is then enough. The first failed probe of any proxy ends that.
-    pub fn is_calm(&self, now: Mono) -> bool {
+    pub fn is_steady(&self, now: Mono) -> bool {
         let Some(view) = self.view.as_ref().filter(|view| view.handshaked) else {
             return false;
         };
