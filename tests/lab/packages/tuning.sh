@@ -1,18 +1,20 @@
 # shellcheck shell=sh disable=SC2154 # a part of run.sh, with its variables
 # The commands of tuning.md for the load generator, from the installed package: before Dovecot, then before the mocks.
 
-# sized_down HEADING: the commands of a section, for 20 clients and the addresses of this machine.
+# sized_down HEADING: the commands of a section, for 20 clients and the addresses of this machine. The search ends at a
+# low rate, and not where a busy machine gets slow.
 sized_down() {
     awk -v heading="$1" '/^##/ { here = index($0, heading) } /^```/ { inside = !inside; next } here && inside' \
         "$here/../../../tuning.md" |
         sed -E -e 's/proxy\.example/127.0.0.1/; s/10\.2\.1\./127.2.1./g; s/10\.3\.0\./127.3.0./; s/\b(5000|30000|200) /20 /g' \
             -e 's/--(storm|watch|seconds|hold) [1-9][0-9]*/--\1 0.5/g; s/--chatty 300/--chatty 3/; s/--threads 4/--threads 2/' \
             -e 's/--backoff-max 2/--backoff 0.1 --backoff-max 0.1/; s/p99>30s/p99>90s/' \
+            -e 's/--rate 100 /--rate 4 /; s/p99>1s/rate>12/' \
             -e 's|ssh mail1 systemctl kill dovecot|systemctl restart dovecot-backends; sh all-back|' \
             -e 's/--control mocks.sock$/& > mocks.log 2>\&1 \& until grep -qs ready mocks.log; do sleep 0.1; done/'
 }
 
-# proxy_before BACKENDS
+# proxy_before BACKENDS [TABLES]
 proxy_before() {
     cat > "$inside/etc/homing/homing.toml" << END
 director_mail_servers = "$1"
@@ -24,6 +26,7 @@ ssl_server_key_file = "/etc/homing/key.pem"
 [[listener]]
 type = "imap"
 address = "127.0.0.1:993"
+${2:-}
 END
     must in_it systemctl stop homing
     in_it rm -rf /var/lib/homing
@@ -62,7 +65,10 @@ for _ in $(seq 300); do
 done
 sleep 1
 END
-    proxy_before 127.0.0.11-127.0.0.13
+    proxy_before 127.0.0.11-127.0.0.13 '[[listener]]
+type = "lmtp"
+address = "127.0.0.1:24"
+allow = "127.0.0.1"'
     follow 'Measure your own tier' '20 at a time, 0 lost'
     follow 'Measure a failover' '20, of whom 0 never got back'
     proxy_before 127.2.1.1-127.2.1.200
