@@ -81,6 +81,14 @@ fn a_named_backend_that_has_vanished_is_not_searched_for() {
     assert_eq!(connection.err(), Some(ErrorKind::WouldBlock));
 }
 
+/// Returns when the proxy has been told that a name does not exist. Its log has only the first cause behind `line`, which
+/// may be the name server's restart. The next lookup then comes within 5 s.
+fn wait_for_denial(log: &str, line: &str) {
+    if !log.contains(&format!("{line}the name does not exist")) {
+        sleep(Duration::from_secs(7));
+    }
+}
+
 #[test]
 fn a_host_name_without_a_prefix_keeps_its_domain() {
     let mut world = World::new();
@@ -101,7 +109,9 @@ fn a_host_name_without_a_prefix_keeps_its_domain() {
     wait_saved(&world, 21, "plain");
 
     world.dns.serve(&only_wildcard(&world));
-    proxy.wait_log("the name does not exist");
+    let stays = "its backends stay as they are: ";
+    proxy.wait_log(stays);
+    wait_for_denial(&proxy.0.log(), stays);
     assert_eq!(proxy.column("address"), addresses(&world, &[11]));
     proxy.stop();
     let settings = settings(&world);
@@ -131,10 +141,7 @@ fn a_proxy_whose_name_has_vanished_keeps_its_address() {
         let address = pods::address(kept);
         let keeps = format!("keeping {address}: ");
         pod.wait_log(&keeps);
-        // The log has only the first cause, which may be the name server's restart. The next lookup comes after 5 s.
-        if !pod.log().contains(&(keeps + "the name does not exist")) {
-            sleep(Duration::from_secs(7));
-        }
+        wait_for_denial(&pod.log(), &keeps);
         let redirected = format!("is at {}", pods::address(STRANGER));
         assert!(!pod.log().contains(&redirected));
     }
