@@ -28,8 +28,8 @@ PAGES = (":!*.md", ":!docs")
 PASSED, FAILED, UNCHECKED = "passed", "FAILED", "unchecked: the database cannot be fetched"
 
 GATE_FILES = Path("target/release-check")
-# A copy, since some labs build the package again while others install it.
-DEB = GATE_FILES / "homing.deb"
+# A copy, since some labs build the package again while others install it. The manual's command needs such a name.
+DEB = GATE_FILES / "homing_gate.deb"
 LOG_TAIL = 60
 
 # These parts of the gate keep the CPUs busy, so one runs at a time.

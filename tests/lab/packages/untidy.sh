@@ -120,7 +120,7 @@ test_ansible() {
     install -D -m 644 /dev/null "$inside/etc/homing/homing.toml"
     configure
     rm -r "${inside:?}/etc/homing"
-    echo 'backends = "127.0.0.11-127.0.0.13"' > "$inside/root/homing.toml.j2"
+    printf '%s\n' 'backends = "127.0.0.11-127.0.0.13"' 'distinct_domainless_names = true' > "$inside/root/homing.toml.j2"
     add_listener 143 993
     play 4
     play 0
