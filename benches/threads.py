@@ -146,17 +146,19 @@ def lone_login(build: Target, cores: int, older_kernel: pathlib.Path) -> Usage:
     text = f'cores = {cores}\nio_driver = "io_uring"\nlogin_plain_networks = "127.0.0.0/8"\n{build.text}'
     target = dataclasses.replace(build, text=text, command=["env", f"LD_PRELOAD={older_kernel}", *build.command])
     with Running(target, 0) as proxy:
-        def log_in() -> None:
+        def log_in(name: str = "user") -> None:
             for number in range(LONE_LOGINS):
                 with socket.create_connection((proxy.address, 143), 10) as client, client.makefile("rb") as lines:
                     lines.readline()
-                    client.sendall(f"a LOGIN user{number}@example.org secret\r\n".encode())
+                    client.sendall(f"a LOGIN {name}{number}@example.org secret\r\n".encode())
                     if not (answer := lines.readline()).startswith(b"a OK"):
                         sys.exit(f"a login has failed: {answer!r}")
                 time.sleep(PAUSE)
 
         if older_kernel.name not in pathlib.Path(f"/proc/{proxy.process.pid}/maps").read_text():
             sys.exit(f"{build.name} has not loaded {older_kernel.name}: it must be linked dynamically")
+        # The first login at each backend has it tested with a wrong password, and the result wakes all threads.
+        log_in("first")
         time.sleep(START_TIME)
         idle, idle_seconds = usage_during(proxy, lambda: time.sleep(IDLE_TIME))
         busy, busy_seconds = usage_during(proxy, log_in)
@@ -189,7 +191,7 @@ def write_wake_ups(text: str, rounds: int, program: pathlib.Path) -> None:
         (f"Written by `make bench-threads ONLY=wake-ups RECORD=1`, {rounds} rounds. {proxy_rig.about_medians(0)} "
          f"{LONE_LOGINS} clients log in without TLS and leave, {PAUSE * 1000:.0f} ms apart. The proxy's threads sleep "
          "[as on those kernels](#kernels-before-615), and share one CPU. The figures are those of the whole process, "
-         "less those of the idle proxy."),
+         "less those of the idle proxy. The count begins after the backends' password tests."),
     ], text, program)
 
 

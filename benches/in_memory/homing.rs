@@ -25,6 +25,7 @@ fn report_turns() {
 }
 
 fn main() -> ExitCode {
+    homing::os::release::set_commit(env!("HOMING_BUILT_COMMIT"));
     homing::proxy::use_memory_driver(|wake| {
         let sessions = std::env::var("SESSIONS").expect("SESSIONS is set");
         let sessions = sessions.parse().expect("SESSIONS is a number");
