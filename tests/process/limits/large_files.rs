@@ -148,6 +148,8 @@ fn a_scan_without_room_leaves_out_new_certificates_and_takes_renewals() {
     leave_room(&proxy, 7);
     // A scrape copies the counters of each core, as the dashboard's samples do.
     assert!(http(&proxy.site, "/metrics").contains("homing_core_connections{core=\"19\"}"));
+    // The allocator may keep what the scrape has used.
+    leave_room(&proxy, 7);
     make(live.path(), "new.example");
     let renewed = make(live.path(), "old.example");
     let warning = "1 of the certificates cannot be loaded: that needs about 1 MiB more memory";
