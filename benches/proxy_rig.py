@@ -171,7 +171,7 @@ class Running:
         self.folder.chmod(0o755)
         subprocess.run([*CERTIFICATE, *target.key, "-keyout", "key.pem", "-out", "cert.pem"],
                        cwd=self.folder, check=True, capture_output=True)
-        (self.folder / "key.pem").chmod(0o644)
+        shutil.chown(self.folder / "key.pem", "nobody")
         both = (self.folder / "cert.pem").read_text() + (self.folder / "key.pem").read_text()
         (self.folder / "both.pem").write_text(both)
         backend_certificate().write(self.folder)

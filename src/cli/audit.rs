@@ -329,15 +329,8 @@ fn with_tags(config: &Config) -> impl Iterator<Item = Config> {
 
 /// `pairs`: the certificates for clients.
 fn secret_files(config: &Config, pairs: &[Certificate]) -> BTreeSet<PathBuf> {
-    let backends = with_tags(config).map(|own| own.certificate_for_backends().map(|it| it.key));
-    let single = [
-        config.ring_tls().map(|it| it.key),
-        config.http_tls().map(|it| it.key),
-    ];
-    let others = single.into_iter().chain(backends).flatten();
     let keys = pairs.iter().map(|pair| pair.key.clone());
-    let with_lines = config.secret_files().into_keys();
-    keys.chain(others).chain(with_lines).collect()
+    keys.chain(config.secret_files().into_keys()).collect()
 }
 
 /// Whether the configuration file itself has what may be a key for the auth server. A value from the environment is

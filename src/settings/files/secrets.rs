@@ -1,4 +1,4 @@
-//! The files that have secrets on their lines. None may be open to all local users.
+//! The files that have secrets or private keys. None may be open to all local users.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -36,14 +36,29 @@ impl Config {
         files
     }
 
-    /// The [`Config::password_files`], and those with tokens or with headers for an auth server.
+    /// The private keys that the settings name. A pattern names no file: one customer's key must not stop a start.
+    fn key_files(&self) -> NamedFiles {
+        let of_tags = Vec::from_iter(self.own_tags().map(|(_, own)| own));
+        let configs = of_tags.iter().chain([self]);
+        let for_backends = configs.filter_map(Config::certificate_for_backends);
+        let for_backends = for_backends.map(|it| (it.key, key::ssl_client_key_file.name));
+        let for_clients = self.server_certificates().into_iter();
+        let for_clients = for_clients.map(|it| (it.key, key::ssl_server_key_file.name));
+        let ring = (self.ring_tls()).map(|it| (it.key, key::director_ring_tls_key.name));
+        let http = self.http_tls().map(|it| (it.key, key::http_tls_key.name));
+        let all = for_backends.chain(for_clients).chain(ring).chain(http);
+        all.collect()
+    }
+
+    /// The [`Config::password_files`], and those with private keys, tokens or headers for an auth server.
     pub fn secret_files(&self) -> NamedFiles {
         let others = [
             (&self.http_tokens, key::http_tokens.name),
             (&self.mail_auth_header_file, key::mail_auth_header_file.name),
         ];
         let others = others.map(|(file, setting)| Some((file.clone()?, setting)));
-        let mut files = self.password_files();
+        let mut files = self.key_files();
+        files.extend(self.password_files());
         files.extend(others.into_iter().flatten());
         files
     }

@@ -236,13 +236,12 @@ fn open_listeners_and_files_are_named_and_closed_ones_are_not() {
     site.chmod("backend-ca.pem", 0o666);
     site.assert_finds(&site.text, "can change", "chmod o-w ");
     site.chmod("backend-ca.pem", 0o644);
-    let (cert, key) = Authority::new().give([127, 0, 0, 1].into());
-    site.write("proxy.pem", &(cert + &key));
-    site.chmod("proxy.pem", 0o644);
-    let own = format!("ssl_client_cert_file = {:?}\n", site.path("proxy.pem"));
-    site.assert_finds(&(own + &site.text), "proxy.pem holds a secret", "chmod o= ");
     site.chmod("mail.key", 0o644);
-    site.assert_finds(&site.text, "mail.key holds a secret", "chmod o= ");
+    let by_pattern = site
+        .text
+        .replace("mail.key", "mai*.key")
+        .replace("mail.pem", "mai*.pem");
+    site.assert_finds(&by_pattern, "mail.key holds a secret", "chmod o= ");
     // As certbot keeps old keys.
     fs::create_dir(site.path("closed")).unwrap();
     site.chmod("closed", 0o700);

@@ -22,6 +22,7 @@ use super::service;
 use super::site::Site;
 use super::supervised::{self, Supervised};
 use crate::standalone::homing::{PLAIN_RING, distinct_names_for};
+use crate::standalone::secret_files;
 
 const START_LIMIT: Duration = PATIENCE;
 const DUMP_LIMIT: Duration = PATIENCE;
@@ -268,6 +269,7 @@ impl Director {
                     words.extend(["unshare", "--mount"]);
                     words.extend(hosts.iter().map(String::as_str));
                 }
+                secret_files::close_all(&fs::read_to_string(&settings).unwrap_or_default());
                 let settings = settings.to_str().expect("an ASCII path");
                 words.extend([HOMING, "run", "--config", settings]);
                 let ready = count_lines(&log, "ready");

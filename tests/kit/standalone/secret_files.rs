@@ -14,8 +14,8 @@ pub fn write(file: &Path, text: &str) {
     close(file, Some(serving_user()));
 }
 
-/// Gives the passwords and shared secrets that a configuration names to its `user`, and closes them to others. A file
-/// that the test has closed stays as it is.
+/// Gives the passwords, shared secrets and private keys that a configuration names to its `user`, and closes them to
+/// others. A file that the test has closed stays as it is.
 pub fn close_all(configuration: &str) {
     let lines = configuration.lines();
     let above_tables = lines.clone().take_while(|line| !line.starts_with('['));
@@ -24,10 +24,12 @@ pub fn close_all(configuration: &str) {
         let of_account = || Some(User::from_name(name).ok()??.uid.as_raw());
         name.parse().ok().or_else(of_account)
     });
-    for (_, file) in (lines.filter_map(key_and_value)).filter(|(key, _)| names_secrets(key)) {
-        let is_open = |about: fs::Metadata| about.is_file() && about.permissions().mode() & 7 != 0;
-        if fs::metadata(file).is_ok_and(is_open) {
-            close(file.as_ref(), owner);
+    let is_open = |about: fs::Metadata| about.is_file() && about.permissions().mode() & 7 != 0;
+    for (key, value) in lines.filter_map(key_and_value) {
+        for file in value.split(['"', '\'']) {
+            if fs::metadata(file).is_ok_and(is_open) && has_secret(key, file) {
+                close(file.as_ref(), owner);
+            }
         }
     }
 }
@@ -42,7 +44,15 @@ fn key_and_value(line: &str) -> Option<(&str, &str)> {
     Some((key.trim(), value.trim().trim_matches(['"', '\''])))
 }
 
-fn names_secrets(key: &str) -> bool {
-    let endings = ["password_file", "secret_file", "mail_auth_header_file"];
-    endings.iter().any(|ending| key.ends_with(ending))
+/// A certificate's file may have its key too.
+fn has_secret(key: &str, file: &str) -> bool {
+    let endings = [
+        "password_file",
+        "secret_file",
+        "mail_auth_header_file",
+        "_key_file",
+        "_tls_key",
+    ];
+    let has_private_key = || fs::read_to_string(file).is_ok_and(|it| it.contains("PRIVATE KEY"));
+    endings.iter().any(|ending| key.ends_with(ending)) || key.contains("_cert") && has_private_key()
 }

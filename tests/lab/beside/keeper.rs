@@ -5,6 +5,7 @@ use std::path::Path;
 
 use homing_kit::authority::Pem;
 use homing_kit::standalone::client::Client;
+use homing_kit::standalone::secret_files;
 
 use crate::e2e::dovecot::HOMING;
 use crate::rig::wait_until;
@@ -17,7 +18,7 @@ const NAME: &str = "imap.example.org";
 fn renew(file: &Path) -> Vec<u8> {
     let made = rcgen::generate_simple_self_signed([NAME.to_owned()]).unwrap();
     let new = file.with_extension("new");
-    fs::write(&new, made.cert.pem() + &made.signing_key.pem()).unwrap();
+    secret_files::write(&new, &(made.cert.pem() + &made.signing_key.pem()));
     fs::rename(new, file).unwrap();
     made.cert.der().to_vec()
 }

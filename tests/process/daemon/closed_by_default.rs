@@ -5,6 +5,8 @@ use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 
 use super::check::{both_refuse, check};
+use crate::process::rig::stage::lone_site;
+use crate::process::tls::certificates::make;
 use homing_kit::networks::Network;
 use homing_kit::standalone::Site;
 use homing_kit::standalone::homing::{PLAIN_RING, open_to_all};
@@ -74,6 +76,30 @@ fn a_secret_that_every_user_can_read_is_refused_unless_its_directory_is_closed()
         both_refuse(&site, &format!("chmod o-rwx {}", site.path(key).display()));
         fs::set_permissions(site.path(""), Permissions::from_mode(0o750)).unwrap();
         assert_valid(&site);
+    }
+}
+
+#[test]
+fn a_private_key_that_every_user_can_read_is_refused_unless_a_pattern_finds_it() {
+    for (cert, key, folder, is_refused) in [
+        ("ssl_server_cert_file", "ssl_server_key_file", "own", true),
+        ("ssl_client_cert_file", "ssl_client_key_file", "own", true),
+        ("ssl_server_cert_file", "ssl_server_key_file", "*", false),
+    ] {
+        let site = lone_site(&Network::claim());
+        make(&site.path(""), "own");
+        let at = |name: &str| format!("{:?}", site.path(folder).join(name));
+        let (cert_file, key_file) = (at("fullchain.pem"), at("privkey.pem"));
+        let site = site.set(cert, &cert_file).set(key, &key_file);
+        open_to_all(&site);
+        site.write();
+        let file = site.path("own/privkey.pem");
+        fs::set_permissions(&file, Permissions::from_mode(0o644)).unwrap();
+        if is_refused {
+            both_refuse(&site, &format!("chmod o-rwx {}", file.display()));
+        } else {
+            assert_valid(&site);
+        }
     }
 }
 
