@@ -170,8 +170,7 @@ fn look_up(query: &Query, user_table: &UserTable, mail: &MailProxy) -> Result<An
     })
 }
 
-/// Tries the TLS of the targets that would be added. The first ones of a ring are added untried, as a written list is:
-/// no other backend could serve their users, and the status then names the fault.
+/// Tries the TLS of the targets that would be added.
 fn untrusted_targets(
     service: &DnsName,
     targets: &BTreeSet<DnsName>,
@@ -180,7 +179,7 @@ fn untrusted_targets(
 ) -> io::Result<BTreeMap<DnsName, Distrust>> {
     let list = backend_list(&user_table.snapshot());
     let config = user_table.config().current();
-    if list.named.is_empty() || !serves_mail(&config) {
+    if !serves_mail(&config) {
         return Ok(BTreeMap::new());
     }
     let configured = config

@@ -158,8 +158,8 @@ impl BackendLookups {
         let for_backends = INTERVAL.max(PER_BACKEND.saturating_mul(count));
         let due = |query: &Query, watch: &Watch| {
             let pause = match query {
+                _ if watch.is_urgent => RETRY_INTERVAL,
                 Query::Targets(_) => INTERVAL,
-                Query::Addresses(_) if watch.is_urgent => RETRY_INTERVAL,
                 Query::Addresses(_) => for_backends,
             };
             watch.ended.map(|ended| ended + pause)
@@ -196,6 +196,12 @@ impl BackendLookups {
                 let line = format!("srv:{name}: {target} is not added yet: {why}");
                 self.steps.push(Step::SayOfBackend(Level::Warning, line));
             }
+        }
+        // The proxy is still starting, and its first logins need a backend.
+        if causes.values().any(|cause| *cause == Distrust::Untried)
+            && let Some(watch) = self.watches.get_mut(&Query::Targets(name.clone()))
+        {
+            watch.is_urgent = true;
         }
         service.untrusted = causes;
     }

@@ -301,6 +301,15 @@ fn a_new_srv_target_joins_only_when_it_is_trusted() {
     site.write();
     let command = start(&site, &dns);
     let mut homing = Homing::start(site, command);
+    let trust = |site: &Site, dns: &NameServer| {
+        let mut trust = Command::new(PROGRAM);
+        trust.args(["backend", "trust", "--yes", "--config"]);
+        let (status, said, _) = run(dns.resolving(trust.arg(site.config())));
+        assert_ends((status, said), 0, &["1 key pinned"]);
+    };
+    homing.wait_log("imap-1.dovecot.test is not added yet");
+    assert!(!is_up(&homing.site, "imap-1.dovecot.test"));
+    trust(&homing.site, &dns);
     wait_until("the first target", || {
         is_up(&homing.site, "imap-1.dovecot.test")
     });
@@ -312,10 +321,7 @@ fn a_new_srv_target_joins_only_when_it_is_trusted() {
     assert!(said.contains("homing backend trust"), "{said}");
     assert!(!is_up(&homing.site, "imap-2.dovecot.test"));
 
-    let mut trust = Command::new(PROGRAM);
-    trust.args(["backend", "trust", "--yes", "--config"]);
-    let (status, said, _) = run(dns.resolving(trust.arg(homing.site.config())));
-    assert_ends((status, said), 0, &["2 keys pinned"]);
+    trust(&homing.site, &dns);
     wait_until("the target", || is_up(&homing.site, "imap-2.dovecot.test"));
 }
 
