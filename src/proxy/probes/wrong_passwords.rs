@@ -6,7 +6,7 @@
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -122,14 +122,11 @@ impl WrongPasswords {
             }
             Some(TestState::Accepts { .. }) => {}
             // Proxies behind that neighbour would not learn of the account, and might use it too.
-            _ if view.has_older_neighbour && view.proxies.len() > ALL_NEIGHBOURS => {
-                static LOGGED: Once = Once::new();
-                LOGGED.call_once(|| {
-                    tracing::info!(
-                        "backends are not tested with a wrong password while a neighbour in the ring is an earlier \
-                         release, or Dovecot's director"
-                    );
-                });
+            _ if view.has_older_neighbour
+                && view.proxies.len() > ALL_NEIGHBOURS
+                && !test.account.is_allotted_to(view.me, &view.proxies) =>
+            {
+                self.proxy.password_tests.await_other_account(test.server);
                 return false;
             }
             Some(TestState::Begun { tries, .. }) => {

@@ -132,6 +132,11 @@ impl PasswordTests {
         }
     }
 
+    /// A test has sent nothing, so the next login at its server may begin another one.
+    pub(crate) fn await_other_account(&self, server: TestedServer) {
+        self.schedule.lock().end_pause(server);
+    }
+
     /// This proxy's test is over. `has_result`: logins may wait for a record with its result, or another proxy's.
     pub(crate) fn end(&self, server: TestedServer, has_result: bool, records: &Records, now: Mono) {
         let mut schedule = self.schedule.lock();

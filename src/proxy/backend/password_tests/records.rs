@@ -1,13 +1,13 @@
 //! The records by which all proxies know of the tests (docs/protocol/ring-extensions.md, tests with a wrong password).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use homing_core::records::{RecordChange, RecordKind, Records};
 use homing_core::snapshot::Snapshot;
 use homing_mail::wrong_password::RepeatedLogin;
 use homing_settings::{Config, OwnBackend};
-use homing_wire::identity::{BackendId, BackendService};
+use homing_wire::identity::{BackendId, BackendService, MemberId};
 use homing_wire::outcomes::sample_hash;
 
 /// A server that is tested once.
@@ -153,6 +153,12 @@ impl Account {
 
     fn key(self) -> Vec<u8> {
         format!("{:08x}", self.0).into_bytes()
+    }
+
+    /// Whether this is the one proxy that may use the account where records do not reach all.
+    pub fn is_allotted_to(self, proxy: MemberId, proxies: &BTreeSet<MemberId>) -> bool {
+        let turn = (self.0 as usize).checked_rem(proxies.len());
+        turn.and_then(|turn| proxies.iter().nth(turn)) == Some(&proxy)
     }
 
     /// Whether a test has used the account, or is about to.

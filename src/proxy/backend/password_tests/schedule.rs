@@ -77,6 +77,13 @@ impl Schedule {
         self.running.remove(&server);
     }
 
+    /// The server's next test is due at once.
+    pub fn end_pause(&mut self, server: TestedServer) {
+        if let Some(last) = self.last_tests.get_mut(&server) {
+            last.next = Mono(0);
+        }
+    }
+
     /// The server's last test will have no result, so logins need not wait.
     pub fn release_logins(&mut self, server: TestedServer) {
         if let Some(last) = self.last_tests.get_mut(&server) {
