@@ -60,12 +60,12 @@ impl Half {
         if known.is_some_and(is_certain) {
             return false;
         }
-        let choice = |of: &Snapshot| Some(of.backend(of.choose(key)?)?.id);
+        let choice = |of: &Snapshot| Some(of.backend(of.place(key)?)?.id);
         let is_shared = |all: &Vec<Arc<Snapshot>>| {
             all.iter()
                 .all(|earlier| choice(earlier) == choice(snapshot))
         };
         !self.earlier.as_ref().is_some_and(is_shared)
-            || known.is_some_and(|entry| snapshot.choose(key) != Some(entry.backend()))
+            || known.is_some_and(|entry| snapshot.place(key) != Some(entry.backend()))
     }
 }

@@ -46,6 +46,7 @@
 //! | [`rejected_logins`] | the known clients that each backend has rejected lately |
 //! | [`listener_faults`] | connections that have failed before they named a user |
 //! | [`delayed_logins`] | the addresses at which many right passwords have waited |
+//! | [`earlier_rings`] | where new users go while a lost proxy may have placed them |
 //! | [`findings`] | all that the status can say |
 //! | [`availability`] | which findings a proxy's own state has |
 //! | [`first_lease`] | whether the new process of an upgrade can get a lease |
@@ -68,6 +69,7 @@ pub mod backend_lookups;
 pub mod backends;
 pub mod bans;
 pub mod delayed_logins;
+pub mod earlier_rings;
 pub mod evidence;
 pub mod expiry;
 pub mod failures;

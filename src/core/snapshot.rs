@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use super::earlier_rings::EarlierRing;
 use super::expiry::Expiry;
 use super::half::Half;
 use super::hash_ring::HashRing;
@@ -111,8 +112,8 @@ pub struct Snapshot {
     pub locators: Locators,
     /// The hash ring of each tag.
     pub rings: Arc<[HashRing]>,
-    /// The hash rings with the failed backends at which a lost proxy may have placed users. Empty as a rule.
-    pub rings_before_loss: Arc<[HashRing]>,
+    /// The hash rings of lost proxies that differ from `rings`, oldest first. Empty as a rule.
+    pub earlier_rings: Arc<[EarlierRing]>,
     /// Tags by name; without the empty one.
     pub tags: Arc<TagIds>,
     /// Backends that were removed, and when.
@@ -218,20 +219,18 @@ impl Snapshot {
         self.rings.get(usize::from(key.tag.0))?.lookup(key.hash)
     }
 
+    /// The backend of a user without an entry: where a lost proxy may have left her process, or else the hash ring's.
+    #[inline]
+    pub fn place(&self, key: UserKey) -> Option<BackendSlot> {
+        let mut earlier = self.earlier_rings.iter();
+        (earlier.find_map(|ring| ring.open_backend(key))).or_else(|| self.choose(key))
+    }
+
     /// Whether this proxy is a half, and the other one may have this user elsewhere. `known`: the user's live entry.
     #[inline]
     pub(crate) fn half_doubts(&self, known: Option<&Entry>, key: UserKey) -> bool {
         let half = self.half.as_ref();
         half.is_some_and(|half| half.doubts(known, key, self))
-    }
-
-    /// Whether a lost proxy may have placed this unknown user at a backend that has failed since. Her processes may
-    /// still run there.
-    #[inline]
-    pub(crate) fn may_have_lost_place(&self, key: UserKey) -> bool {
-        let ring = self.rings_before_loss.get(usize::from(key.tag.0));
-        let backend = ring.and_then(|ring| self.backend(ring.lookup(key.hash)?));
-        backend.is_some_and(|backend| backend.shown.down)
     }
 
     /// Whether `slot` names a backend.

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::backends::{Backend, BackendError, Backends, NewBackend};
+use super::earlier_rings::{EarlierBackends, EarlierRing};
+use super::evidence::LostRing;
 use super::expiry::{Expiry, Horizon};
 use super::future::at_most_now;
 use super::hash_ring::{HashRing, Usable};
@@ -12,7 +14,7 @@ use super::homes::HomesState;
 use super::ip_text::ip_text;
 use super::lookup::suffix;
 use super::pairs::{PairRole, Pairs, Standbys, pairs};
-use super::records::Records;
+use super::records::{RecordKind, Records};
 use super::snapshot::{BackendState, BackendView, RingState, Snapshot, TagIds, tag_ids};
 use super::state::SavedBackend;
 use super::user_hash::Template;
@@ -58,8 +60,8 @@ pub struct SnapshotBuilder {
     flushing: Arc<[BackendId]>,
     /// Backends whose users some proxy moves on request.
     evacuating: BTreeSet<BackendId>,
-    /// Backends that are down, and whose share of the new users waits.
-    holding_new_users: BTreeSet<BackendId>,
+    /// The hash rings of lost proxies, and the [`Records::version_of`] their records.
+    lost_rings: (Vec<LostRing>, u64),
     /// Backends that are being drained.
     drains: Arc<[Drain]>,
     records: Arc<Records>,
@@ -83,6 +85,8 @@ pub struct SnapshotBuilder {
     /// The hash rings that were made last, and what of.
     rings: Arc<[HashRing]>,
     usable: Vec<Vec<Usable>>,
+    earlier_rings: Arc<[EarlierRing]>,
+    earlier_backends: Vec<EarlierBackends>,
 }
 
 /// Parts of a snapshot that are made again only when a backend has changed.
@@ -90,7 +94,7 @@ pub struct SnapshotBuilder {
 struct Shown {
     backends: Arc<[Option<BackendView>]>,
     rings: Arc<[HashRing]>,
-    rings_before_loss: Arc<[HashRing]>,
+    earlier_rings: Arc<[EarlierRing]>,
     tags: Arc<TagIds>,
     gone: Arc<[(BackendId, Wall)]>,
 }
@@ -120,7 +124,7 @@ impl SnapshotBuilder {
             generation: 0,
             flushing: Arc::default(),
             evacuating: BTreeSet::new(),
-            holding_new_users: BTreeSet::new(),
+            lost_rings: (Vec::new(), 0),
             drains: Arc::default(),
             records: Arc::default(),
             home_records: Arc::default(),
@@ -137,6 +141,8 @@ impl SnapshotBuilder {
             shown: None,
             rings: Arc::default(),
             usable: Vec::new(),
+            earlier_rings: Arc::default(),
+            earlier_backends: Vec::new(),
         })
     }
 
@@ -196,14 +202,19 @@ impl SnapshotBuilder {
         is_change
     }
 
-    /// Sets the backends of [`Snapshot::rings_before_loss`]. Returns whether that is a change.
-    pub(super) fn set_holding_new_users(&mut self, backends: BTreeSet<BackendId>) -> bool {
-        let is_new = self.holding_new_users != backends;
-        if is_new {
-            self.holding_new_users = backends;
-            self.shown = None;
+    /// Follows the records of lost proxies' hash rings. Returns whether that changes [`Snapshot::place`].
+    pub(super) fn follow_lost_rings(&mut self) -> bool {
+        let version = self.records.version_of(RecordKind::LostRing);
+        if version == self.lost_rings.1 {
+            return false;
         }
-        is_new
+        let present = self.usable_backends();
+        let earlier = |rings: &[LostRing]| EarlierBackends::of(rings, &self.backends, &present);
+        let rings = LostRing::all(&self.records);
+        let is_change = earlier(&rings) != earlier(&self.lost_rings.0);
+        self.lost_rings = (rings, version);
+        self.shown = None;
+        is_change
     }
 
     /// Suspended users, and tags that have failed over.
@@ -417,7 +428,7 @@ impl SnapshotBuilder {
             backends: shown.backends,
             locators: self.locators.clone(),
             rings: shown.rings,
-            rings_before_loss: shown.rings_before_loss,
+            earlier_rings: shown.earlier_rings,
             tags: shown.tags,
             gone: shown.gone,
             flushing: Arc::clone(&self.flushing),
@@ -430,14 +441,20 @@ impl SnapshotBuilder {
         }
     }
 
-    /// The hash rings of all tags. Only the points of backends that have changed are computed.
-    fn rings(&mut self) -> Arc<[HashRing]> {
+    /// The backends of each tag's hash ring.
+    fn usable_backends(&self) -> Vec<Vec<Usable>> {
         let mut usable = self.backends.all_usable();
         for (tag, pair) in &self.pairs {
             if let Some(tag) = self.backends.tag_id(tag) {
                 usable[usize::from(tag.0)].retain(|it| PairRole::serves(Some(pair.role(it.0))));
             }
         }
+        usable
+    }
+
+    /// The hash rings of all tags. Only the points of backends that have changed are computed.
+    fn rings(&mut self) -> Arc<[HashRing]> {
+        let usable = self.usable_backends();
         if usable != self.usable {
             let none = (HashRing::default(), Vec::new());
             let rings = usable.iter().enumerate().map(|(tag, after)| {
@@ -454,28 +471,20 @@ impl SnapshotBuilder {
         Arc::clone(&self.rings)
     }
 
-    /// See [`Snapshot::rings_before_loss`]. Call it behind [`SnapshotBuilder::rings`].
-    fn rings_before_loss(&self) -> Arc<[HashRing]> {
-        if self.holding_new_users.is_empty() {
-            return Arc::default();
+    /// See [`Snapshot::earlier_rings`]. Call it behind [`SnapshotBuilder::rings`].
+    fn earlier_rings(&mut self) -> Arc<[EarlierRing]> {
+        let earlier = EarlierBackends::of(&self.lost_rings.0, &self.backends, &self.usable);
+        if earlier != self.earlier_backends {
+            let rings = earlier.iter().map(|it| it.build(&self.rings, &self.usable));
+            self.earlier_rings = rings.collect();
+            self.earlier_backends = earlier;
         }
-        let counts = |backend: &&Backend| {
-            (!backend.down || self.holding_new_users.contains(&backend.id))
-                && PairRole::serves(self.role(backend))
-        };
-        let tags = self.rings.iter().zip(&self.usable).zip(0..=u16::MAX);
-        let rings = tags.map(|((ring, usable), tag)| {
-            let backends = self.backends.iter().filter(|it| it.tag == TagId(tag));
-            let before_loss = backends.filter(counts);
-            let before_loss = before_loss.map(|it| (it.id, it.weight, it.slot));
-            ring.changed(usable, &Vec::from_iter(before_loss))
-        });
-        rings.collect()
+        Arc::clone(&self.earlier_rings)
     }
 
     fn show(&mut self) -> Shown {
         let rings = self.rings();
-        let rings_before_loss = self.rings_before_loss();
+        let earlier_rings = self.earlier_rings();
         let slots = self
             .backends
             .iter()
@@ -515,7 +524,7 @@ impl SnapshotBuilder {
         let names = names.map(|tag| self.backends.tag_name(TagId(tag)));
         let tags = tag_ids(names, self.config.hasher.clone());
         Shown {
-            rings_before_loss,
+            earlier_rings,
             backends: views.into(),
             rings,
             tags: Arc::new(tags),

@@ -63,6 +63,8 @@ impl World {
             World::recall_pod(pod, me, self.more.next(), &mut process);
         }
         self.read_rules(n, &mut process);
+        let processes = &self.processes;
+        process.table.unclosed.doveadm = processes.are_kept.then_some(processes.has_doveadm);
         prepare(&mut process);
         if let Some(memory) = memory {
             memory.recall(&mut process, clocks.wall);

@@ -7,6 +7,7 @@ use std::time::Duration;
 use homing_core::UserHash;
 use homing_core::evidence::{Doubt, Obstacle};
 use homing_core::health::{Plan, Policy, Rhythm};
+use homing_core::records::RecordKind;
 use homing_core::ring::{
     Answer, CommandError, DrainState, Input, Request, RequestError, Ticket, TierCommand,
 };
@@ -378,35 +379,192 @@ fn a_proxy_that_crashes_and_restarts_at_once_is_lost_also_alone() {
     }
 }
 
+impl Scene<'_> {
+    /// New users log in at the last proxy, and no other proxy or disk learns of them. Returns them with their backends.
+    fn unannounced_users(&mut self) -> Vec<(usize, BackendId)> {
+        self.site.threads.save(self.site.world);
+        let world = &mut *self.site.world;
+        let last = world.options.proxies - 1;
+        world.isolate(last);
+        let log_in = |_| {
+            let user = stranger(world);
+            let session = world.open_lasting_session(last, user);
+            (user, world.sessions[&session].backend)
+        };
+        (0..30).map(log_in).collect()
+    }
+
+    /// Where the first proxy would send these users now.
+    fn places(&self, users: &[(usize, BackendId)]) -> Vec<Option<BackendId>> {
+        let world = &*self.site.world;
+        let hashes = users.iter().map(|it| UserHash(world.users[it.0].hash));
+        hashes.map(|hash| world.login_goes_to(0, hash)).collect()
+    }
+
+    /// How many of these users would log in at another backend now. None may wait.
+    fn displaced(&self, users: &[(usize, BackendId)]) -> usize {
+        let places = users.iter().zip(self.places(users));
+        let displaced = places.filter(|((_, before), now)| now.expect("no wait") != *before);
+        displaced.count()
+    }
+
+    fn set_weight(&mut self, backend: BackendId, weight: u32) {
+        let command = Request::Command(set_weight(backend, weight));
+        assert_eq!(self.site.command(&command), Some(Answer::Done));
+    }
+
+    fn has_held_hash_ring(&self) -> bool {
+        let process = self.site.world.nodes[0].process.as_ref().unwrap();
+        process.ring.view().held_hash_ring.is_some()
+    }
+}
+
+/// A new user anywhere on the hash ring.
+fn stranger(world: &mut World) -> usize {
+    let user = world.new_user();
+    world.users[user].hash = 1 + world.rng.below(u32::MAX.into()) as u32;
+    user
+}
+
+fn set_weight(backend: BackendId, weight: u32) -> TierCommand {
+    TierCommand::SetBackend {
+        backend,
+        tag: None,
+        weight: Some(weight),
+    }
+}
+
 #[test]
-fn new_users_wait_with_the_known_ones_at_a_backend_that_failed_with_a_proxy() {
-    for is_proxy_lost in [true, false] {
+fn users_whom_a_lost_proxy_has_not_announced_keep_their_backends_through_changes() {
+    let changes = [(0, 0), (0, 500), (BACKENDS, 100)];
+    // After 14 s the ring has closed, and the loss is not recorded yet.
+    for (proxies, delay) in [(1, 14), (3, 14), (3, 60)] {
+        for (backend, weight) in changes {
+            let mut world = world(proxies, 1, false, |_| {});
+            let mut scene = Scene::new(&mut world, false);
+            let users = scene.unannounced_users();
+            scene.site.world.stop(proxies - 1, true);
+            if proxies == 1 {
+                scene.site.world.boot(0);
+            }
+            scene.site.wait(delay * SECOND);
+            scene.set_weight(backend_ip(backend), weight);
+            for _ in 0..4 * 30 {
+                scene.site.wait(250 * MS);
+                let mut places = users.iter().zip(scene.places(&users));
+                assert!(places.all(|((_, before), now)| now.is_none_or(|now| now == *before)));
+            }
+            assert_eq!(scene.displaced(&users), 0, "{proxies} {delay} {weight}");
+            assert!(scene.has_held_hash_ring(), "{proxies} {delay} {weight}");
+
+            for backend in (0..BACKENDS).map(backend_ip) {
+                scene.site.world.end_processes_at(backend, false);
+                scene.site.command(&Request::Overrule(backend));
+            }
+            scene.site.wait(2 * SECOND);
+            assert!(scene.displaced(&users) > 0 && !scene.has_held_hash_ring());
+        }
+    }
+}
+
+#[test]
+fn an_operator_moves_a_user_whom_a_lost_proxy_has_not_announced_only_after_a_kick() {
+    for (delay, has_doveadm) in [(14, false), (14, true), (60, false)] {
+        let mut world = world(3, 1, false, |_| {});
+        world.processes.has_doveadm = has_doveadm;
+        let mut scene = Scene::new(&mut world, false);
+        (scene.user, scene.backend) = scene.unannounced_users()[0];
+        scene.site.world.stop(2, true);
+        scene.site.wait(delay * SECOND);
+        if has_doveadm {
+            scene.assert_moves_within(20 * SECOND);
+        } else {
+            assert_eq!(doubt(scene.try_move()), Doubt::LostProxy);
+        }
+    }
+}
+
+#[test]
+fn an_earlier_hash_ring_outlasts_restarts_and_a_second_loss_and_ends_after_31_minutes() {
+    let mut world = world(3, 1, false, |_| {});
+    let mut scene = Scene::new(&mut world, false);
+    let users = scene.unannounced_users();
+    scene.site.world.stop(2, true);
+    scene.site.wait(MINUTE);
+    scene.set_weight(backend_ip(BACKENDS), 300);
+    scene.site.mend_all();
+    scene.site.wait(MINUTE);
+    assert!(scene.site.world.upgrade(0, Transferred::Whole));
+    scene.site.wait(5 * SECOND);
+    assert_eq!(scene.displaced(&users), 0);
+    scene.site.world.stop(0, false);
+    scene.site.world.boot(0);
+    scene.site.wait(30 * MINUTE);
+    assert_eq!(scene.displaced(&users), 0);
+    scene.site.wait(2 * MINUTE);
+    assert!(scene.displaced(&users) > 0);
+    let process = scene.site.world.nodes[0].process.as_ref().unwrap();
+    let records = &process.ring.snapshot().records;
+    assert_eq!(records.count(RecordKind::LostRing), 0);
+}
+
+#[test]
+fn a_backend_without_known_users_is_emptied_only_when_its_who_has_named_the_others() {
+    for (has_doveadm, drains) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut world = world(3, 1, false, |_| {});
+        world.processes.has_doveadm = has_doveadm;
+        let mut scene = Scene::new(&mut world, false);
+        scene.backend = scene.other();
+        let users = scene.unannounced_users();
+        scene.site.world.stop(2, true);
+        scene.site.wait(14 * SECOND);
+        assert!(scene.site.world.has_orphans_at(scene.backend));
+        scene.site.wait(26 * SECOND);
+        if drains {
+            scene.drain();
+            scene.site.wait(5 * SECOND);
+            assert_eq!(scene.drain_state() == DrainState::Done, has_doveadm);
+        } else {
+            let down = Request::Command(TierCommand::Down(scene.backend));
+            assert_eq!(scene.site.command(&down), Some(Answer::Done));
+            let answer = scene.site.command(&Request::ResetUsers {
+                backend: Some(scene.backend),
+                max: None,
+            });
+            assert!(has_doveadm == (answer == Some(Answer::Done)) && has_doveadm != scene.pages());
+            scene.site.wait(5 * SECOND);
+        }
+        assert_eq!(scene.displaced(&users) > 0, has_doveadm);
+        assert_eq!(scene.site.world.has_orphans_at(scene.backend), !has_doveadm);
+    }
+}
+
+#[test]
+fn new_users_stay_with_the_known_ones_at_a_backend_that_failed_with_a_proxy() {
+    for (is_proxy_lost, is_flushed) in [(true, false), (true, true), (false, false)] {
         let mut world = world(3, 1, false, |_| {});
         let mut scene = Scene::new(&mut world, false);
         let backend = scene.backend;
-        let world = &mut *scene.site.world;
-        let newcomers = Vec::from_iter((0..30).map(|_| world.new_user()));
-        let places = |world: &World| {
-            let hash = |&user: &usize| UserHash(world.users[user].hash);
-            let hashes = newcomers.iter().map(hash);
-            Vec::from_iter(hashes.map(|hash| world.login_goes_to(0, hash)))
-        };
-        let before = places(world);
-        assert!(before.contains(&Some(backend)));
+        let users = Vec::from_iter((0..30).map(|_| (stranger(scene.site.world), backend)));
+        let before = scene.displaced(&users);
+        assert!(before < users.len());
         if is_proxy_lost {
-            world.isolate(2);
+            scene.site.world.isolate(2);
         }
-        world.farm.defects.insert(backend, Defect::Frozen);
+        (scene.site.world.farm.defects).insert(backend, Defect::Frozen);
         scene.wait(MINUTE);
-        for (before, after) in before.into_iter().zip(places(scene.site.world)) {
-            assert_eq!(after.is_none(), is_proxy_lost && before == Some(backend));
-        }
-        assert!(scene.pages());
+        let expected = if is_proxy_lost { before } else { users.len() };
+        assert!(scene.displaced(&users) == expected && scene.pages());
 
         scene.site.switch_off(backend);
-        scene.overrule();
+        if is_flushed {
+            let forced = Request::Command(TierCommand::ForgetUsers(backend));
+            assert_eq!(scene.site.command(&forced), Some(Answer::Done));
+        } else {
+            scene.overrule();
+        }
         scene.site.wait(SECOND);
-        assert!(!places(scene.site.world).contains(&None));
+        assert_eq!(scene.displaced(&users), users.len());
     }
 }
 
@@ -507,6 +665,31 @@ impl Site<'_> {
         }
     }
 
+    /// New users log in at a proxy just before its loss, or a weight changes.
+    fn draw_loss_or_weight(&mut self) {
+        let world = &mut *self.world;
+        let (proxies, backend) = (world.options.proxies, world.rng.index(BACKENDS));
+        let n = world.rng.index(proxies);
+        let is_whole = (0..proxies).all(|n| world.may_relay(n)) && world.blocked.is_empty();
+        if !is_whole || proxies < 3 || world.rng.percent(50) {
+            let weight = world.rng.pick(&[10, 100, 400]);
+            say!(world, "[{n}] gives backend {backend} the weight {weight}");
+            let command = set_weight(backend_ip(backend), weight);
+            return world.ask(n, &Request::Command(command));
+        }
+        say!(world, "[{n}] is lost with new users");
+        world.nodes[n].memory = Some(crate::past::save(world, n));
+        world.isolate(n);
+        for _ in 0..4 {
+            let user = stranger(world);
+            let backend = world.login_goes_to(n, UserHash(world.users[user].hash));
+            if backend.is_some_and(|backend| world.reaches(n, backend)) {
+                world.open_lasting_session(n, user);
+            }
+        }
+        world.stop(n, true);
+    }
+
     fn mend_all(&mut self) {
         (0..BACKENDS).for_each(|backend| self.repair(backend_ip(backend)));
         self.world.processes.stuck.clear();
@@ -551,7 +734,11 @@ fn run(seed: u64, print: bool) -> Outcome {
     let outcome = finish(seed, world, |world| {
         let mut site = Site::start(world, policy);
         for _ in 0..16 {
-            site.draw_fault_or_command();
+            if seed % 4 == 3 && site.world.rng.percent(40) {
+                site.draw_loss_or_weight();
+            } else {
+                site.draw_fault_or_command();
+            }
             let pause = site
                 .world
                 .rng
@@ -566,10 +753,11 @@ fn run(seed: u64, print: bool) -> Outcome {
     }
 }
 
-/// A lost proxy has placed a user. A connection becomes overdue while an upgrade is under way.
+/// A lost proxy has placed a user. A connection becomes overdue while an upgrade is under way. The hash ring changes
+/// while a proxy restarts. An operator moves a user whom a missing proxy has placed.
 #[test]
 fn no_user_moves_beside_her_process_in_rare_races() {
-    for seed in [110, 289, 512, 753] {
+    for seed in [110, 289, 512, 753, 91, 839] {
         assert_eq!(run(seed, false).violation, None, "seed {seed}");
     }
 }

@@ -52,7 +52,7 @@ pub struct Processes {
 #[derive(Debug, Default)]
 pub struct Unclosed {
     /// `None`: each `who` lacks all users at once.
-    doveadm: Option<bool>,
+    pub doveadm: Option<bool>,
     pub serves_dovecot: bool,
     /// Since when each connection of the registry is being closed.
     closing: BTreeMap<u64, u64>,
@@ -61,6 +61,8 @@ pub struct Unclosed {
     /// The kicks that the ring has ordered, and when a `who` has lacked the user.
     kicks: BTreeMap<(UserHash, BackendId), Option<Mono>>,
     ordered: Vec<(UserHash, BackendId)>,
+    /// The backends whose `who` the ring has asked for, and the answers with their times.
+    listings: BTreeMap<BackendId, Option<(Mono, Vec<UserHash>)>>,
     /// The backends that are fenced, or switched off as an operator says.
     pub stopped: Vec<BackendId>,
 }
@@ -141,6 +143,14 @@ impl BackendConnections for SimTable {
         }
         self.unclosed.ordered.push((user, backend));
         *self.unclosed.kicks.entry((user, backend)).or_default()
+    }
+
+    fn take_listed_users(&mut self, backend: BackendId, since: Mono) -> Option<Vec<UserHash>> {
+        if self.unclosed.doveadm.is_none() {
+            return Some(Vec::new());
+        }
+        let (asked, users) = self.unclosed.listings.insert(backend, None)??;
+        (asked >= since).then_some(users)
     }
 }
 
@@ -284,6 +294,9 @@ impl World {
         for (user, backend) in BTreeSet::from_iter(std::mem::take(&mut unclosed.ordered)) {
             self.kick_at_backend(n, user, backend);
         }
+        for backend in Vec::from_iter(self.table(n).unclosed.listings.keys().copied()) {
+            self.list_users(n, backend);
+        }
         let mut overdue = BTreeSet::new();
         for remnant in &mut self.processes.remnants {
             let backend = remnant.backend;
@@ -303,8 +316,24 @@ impl World {
         }
     }
 
+    /// Whether a backend works, and a proxy reaches it.
+    pub fn reaches(&self, n: usize, backend: BackendId) -> bool {
+        !self.farm.is_cut(n, backend) && !self.farm.defects.contains_key(&backend)
+    }
+
+    fn list_users(&mut self, n: usize, backend: BackendId) {
+        if !self.reaches(n, backend) {
+            return;
+        }
+        let all = self.processes.remnants.iter();
+        let running = all.filter(|it| it.backend == backend && it.life > 0);
+        let users = Vec::from_iter(running.map(|it| UserHash(self.users[it.user].hash)));
+        let now = self.nodes[n].clocks(self.now).mono;
+        (self.table(n).unclosed.listings).insert(backend, Some((now, users)));
+    }
+
     fn kick_at_backend(&mut self, n: usize, user: UserHash, backend: BackendId) {
-        if self.farm.is_cut(n, backend) || self.farm.defects.contains_key(&backend) {
+        if !self.reaches(n, backend) {
             return;
         }
         let Processes {

@@ -118,6 +118,7 @@ impl World {
                 RecordKind::Removal,
                 RecordKind::Serving,
                 RecordKind::GivenUp,
+                RecordKind::LostRing,
             ]
             .into_iter()
             .flat_map(|kind| snapshot.records.unsaved_lines(kind))

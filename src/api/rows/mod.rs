@@ -282,7 +282,7 @@ pub fn lookup(
 ) -> LookupRow {
     let chosen = |snapshot: &Snapshot| {
         let tag = snapshot.tag(tag)?;
-        let slot = snapshot.choose(UserKey { tag, hash })?;
+        let slot = snapshot.place(UserKey { tag, hash })?;
         Some(snapshot.backend(slot)?.id)
     };
     let entry = snapshot

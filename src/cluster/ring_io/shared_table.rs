@@ -92,6 +92,10 @@ impl BackendConnections for SharedTable {
     fn kick_at(&mut self, user: UserHash, backend: BackendId) -> Option<Mono> {
         self.mail.backend_kicks.kick_departing(user, backend)
     }
+
+    fn take_listed_users(&mut self, backend: BackendId, since: Mono) -> Option<Vec<UserHash>> {
+        self.mail.backend_kicks.take_listed_users(backend, since)
+    }
 }
 
 impl LocalProxy for SharedTable {

@@ -101,6 +101,7 @@ impl Ring {
             overdue_moves: view.overdue_moves,
             rules: view.rules.clone(),
             held_users: view.held_users.clone(),
+            held_hash_ring: view.held_hash_ring.clone(),
             ..own
         }
     }
@@ -193,6 +194,7 @@ mod tests {
         let view = RingView {
             tunnel: None,
             held_users: Vec::new(),
+            held_hash_ring: None,
             fencing: None,
             split: Default::default(),
             vote_obstacle: None,

@@ -77,6 +77,8 @@ pub struct Ring {
     pub answers: bool,
     /// See [`crate::ring::RingView::held_users`].
     pub held_users: Vec<(crate::evidence::HeldUsers, bool)>,
+    /// See [`crate::ring::RingView::held_hash_ring`].
+    pub held_hash_ring: Option<crate::evidence::HeldUsers>,
     /// The ring was complete at least once.
     pub handshaked: bool,
     /// For how many seconds the proxies have not agreed on the backends; 0: they do.
@@ -197,6 +199,12 @@ impl Facts {
             .chain(of_open_backends(&self.open_backends))
             .chain(self.fence_command.objections())
             .chain(self.ring.held_users.iter().map(held_users::objection))
+            .chain(
+                self.ring
+                    .held_hash_ring
+                    .iter()
+                    .map(held_users::of_hash_ring),
+            )
             .chain(doveadm::objections(&self.doveadm_failures))
             .chain(fencing.into_iter().flat_map(fencing::of_unfenced))
             .chain(self.full_backends.iter().cloned())

@@ -95,6 +95,16 @@ impl GivenUp {
         first.is_some_and(|(found, _)| found.backend == backend)
     }
 
+    /// The record by which a lost proxy may have left processes at a backend.
+    pub fn of_lost_proxy(&self, backend: BackendId) -> Option<(Connections, &Record)> {
+        let connections = Connections {
+            backend,
+            user: None,
+            doubt: Doubt::LostProxy,
+        };
+        Some((connections, self.records.get(&connections)?))
+    }
+
     /// A record by which a user may still have a process at a backend. `None`: as far as the records say, she may leave.
     pub fn keeping(&self, user: UserHash, backend: BackendId) -> Option<(Connections, &Record)> {
         let find = |user| {

@@ -8,9 +8,11 @@
 //! |---|---|
 //! | `close` | whether the end of a connection shows that its process has ended |
 //! | `given_up` | whether a connection that was given up keeps a user at a backend |
+//! | `placements` | where a lost proxy may have placed users whom no other knows |
 
 mod close;
 mod given_up;
+mod placements;
 
 use std::fmt;
 use std::time::Duration;
@@ -20,6 +22,7 @@ use homing_wire::ring::Task;
 
 pub use close::{BackendEnd, LastWords};
 pub use given_up::{Connections, GivenUp};
+pub use placements::{LostRing, Share};
 
 /// A backend that has answered for this long has ended all processes without a client: Dovecot's longest timeout is 30
 /// minutes.
@@ -99,7 +102,7 @@ pub enum Obstacle {
 pub struct HeldUsers {
     /// The backend.
     pub backend: BackendId,
-    /// How many users stay.
+    /// How many users stay. 0: only those whom a lost proxy may have placed there unannounced.
     pub count: usize,
     /// Why one of them does.
     pub obstacle: Obstacle,
@@ -160,6 +163,7 @@ impl HeldUsers {
 impl fmt::Display for HeldUsers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.count {
+            0 => write!(f, "new users stay")?,
             1 => write!(f, "1 user stays")?,
             count => write!(f, "{count} users stay")?,
         }

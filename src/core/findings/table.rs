@@ -248,6 +248,10 @@ findings! {
     drain_held(backend, users, why): ProxyWarning, AtRisk,
         text: "the drain of backend {backend} waits for {users}: {why}",
         next: "homing backend show {backend}", see: "docs/guides/nfs.md#when-a-user-may-move";
+    /// The lost proxy may have placed users whom no other knows. So new users get the backends of that time.
+    hash_ring_held(backend, why): Note, Yes,
+        text: "changes of backends and weights do not apply to new users yet. At backend {backend}, {why}",
+        next: "homing backend show {backend}", see: "docs/guides/nfs.md#when-a-user-may-move";
     /// Other proxies have the command.
     fence_command_missing(proxies): ProxyWarning, AtRisk,
         text: "health_fence_command is missing at {proxies}: set it at all proxies",

@@ -31,7 +31,7 @@ fn lab() -> Snapshot {
         clocks_differ: false,
         partner: None,
         half: None,
-        rings_before_loss: Default::default(),
+        earlier_rings: Default::default(),
         locators: Locators::default(),
         generation: 1,
         handshaked: true,

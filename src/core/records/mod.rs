@@ -56,11 +56,13 @@ pub enum RecordKind {
     PasswordTest = 9,
     /// An account has had its one wrong password of such a test. The key is a hash of its mailbox.
     TestedAccount = 10,
+    /// A backend's weight in the hash ring of a lost proxy. See [`crate::evidence::LostRing`].
+    LostRing = 11,
 }
 
 impl RecordKind {
     /// All kinds, by their numbers.
-    pub const ALL: [RecordKind; 11] = [
+    pub const ALL: [RecordKind; 12] = [
         RecordKind::Suspension,
         RecordKind::Failover,
         RecordKind::Ban,
@@ -72,6 +74,7 @@ impl RecordKind {
         RecordKind::Overrule,
         RecordKind::PasswordTest,
         RecordKind::TestedAccount,
+        RecordKind::LostRing,
     ];
 
     /// The kind with this number. `None`: a later release has added it.
@@ -146,6 +149,11 @@ impl Records {
     pub fn stamp(&self, kind: RecordKind, key: &[u8]) -> u64 {
         let state = self.kinds[kind as usize].get(key);
         state.map_or(0, |state| state.stamp)
+    }
+
+    /// The latest stamp of any change that is known here.
+    pub fn highest_stamp(&self) -> u64 {
+        self.highest_stamp
     }
 
     /// The records of a kind that are in force, in the order of their keys.

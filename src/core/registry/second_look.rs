@@ -69,7 +69,7 @@ pub fn has_left(
     // Not by `Home`, which waits while this proxy joins its ring.
     let slot = known
         .map(|entry| entry.backend())
-        .or_else(|| snapshot.choose(key));
+        .or_else(|| snapshot.place(key));
     let home = slot.and_then(|slot| snapshot.backend(slot));
     known.is_some_and(|entry| entry.is_killing()) || home.is_some_and(|home| home.id != backend)
 }

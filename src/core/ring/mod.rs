@@ -241,6 +241,7 @@ impl Ring {
         gone: Vec<(BackendId, Wall)>,
         clocks_differed: bool,
     ) {
+        self.evidence.serving.recall_weights(&self.tier);
         self.backend_lines
             .remember(backends, gone, clocks_differed, &mut self.tier);
     }

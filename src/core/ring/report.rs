@@ -72,6 +72,7 @@ impl Ring {
             vote_obstacle: self.votes.obstacle(mesh).filter(|_| needs_vote),
             overdue_moves: self.moves.held_longer_than(LONG_WAIT, mesh.now().mono),
             held_users: self.held_users(),
+            held_hash_ring: self.held_hash_ring(),
             rules: self
                 .rules
                 .as_ref()

@@ -92,6 +92,7 @@ impl Transfer for RecordsToTransfer<'_> {
             RecordKind::GivenUp,
             RecordKind::PasswordTest,
             RecordKind::TestedAccount,
+            RecordKind::LostRing,
         ];
         let unsaved = kinds.map(|kind| records.unsaved_lines(kind));
         writer.write(&Vec::from_iter(unsaved.into_iter().flatten()));

@@ -69,6 +69,8 @@ pub struct RingView {
     pub overdue_moves: usize,
     /// The users whom a drain or a failover of this proxy cannot move. True: their backend is down.
     pub held_users: Vec<(HeldUsers, bool)>,
+    /// New users go by the hash ring of a lost proxy, which has changed since. It names one backend that is the cause.
+    pub held_hash_ring: Option<HeldUsers>,
     /// How the placement rules of other proxies differ.
     pub rules: RulesStatus,
     /// A neighbour whose `standby` settings differ.

@@ -24,7 +24,7 @@ impl Home {
         if let Some(reason) = doubt(known, key, snapshot) {
             return Home::Wait(reason);
         }
-        let slot = known.map(Entry::backend).or_else(|| snapshot.choose(key));
+        let slot = known.map(Entry::backend).or_else(|| snapshot.place(key));
         let backend = slot.and_then(|slot| snapshot.backend(slot));
         match backend {
             Some(backend) if backend.shown.is_switching => Home::Wait(DelayReason::Killing),
@@ -47,8 +47,7 @@ fn doubt(known: Option<&Entry>, key: UserKey, snapshot: &Snapshot) -> Option<Del
         Some(_) => None,
         None if !snapshot.handshaked => Some(DelayReason::NotHandshaked),
         // Another proxy may have placed the user by other backends.
-        None if !snapshot.synced => Some(DelayReason::NotSynced),
-        None => (snapshot.may_have_lost_place(key)).then_some(DelayReason::Killing),
+        None => (!snapshot.synced).then_some(DelayReason::NotSynced),
     }
 }
 

@@ -78,7 +78,7 @@ impl Peeks {
         };
         let is_current = generation == snapshot.generation && peek.is_recent(now);
         let is_open =
-            snapshot.rules_gate == RulesGate::Open && !snapshot.is_switching(snapshot.choose(key)?);
+            snapshot.rules_gate == RulesGate::Open && !snapshot.is_switching(snapshot.place(key)?);
         (is_current && is_open).then_some(backend)
     }
 }

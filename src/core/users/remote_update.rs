@@ -351,7 +351,7 @@ impl Shard {
             && !entry.is_weak()
             && !entry.is_killing()
             && snapshot.expiry.is_near(entry.stamp(), now)
-            && snapshot.choose(key) != Some(entry.backend());
+            && snapshot.place(key) != Some(entry.backend());
         if !wanted {
             return None;
         }

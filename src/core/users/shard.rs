@@ -185,10 +185,10 @@ impl Shard {
         if !snapshot.synced || snapshot.half_doubts(None, key) {
             return Login::wait(DelayReason::NotSynced);
         }
-        let Some(backend) = snapshot.choose(key) else {
+        let Some(backend) = snapshot.place(key) else {
             return Login::wait(DelayReason::NoBackend);
         };
-        if snapshot.is_switching(backend) || snapshot.may_have_lost_place(key) {
+        if snapshot.is_switching(backend) {
             return Login::wait(DelayReason::Killing);
         }
         if let Err(refusal) = admit() {
@@ -368,7 +368,7 @@ fn known(entry: &mut Entry, via: Via, now: Wall, snapshot: &Snapshot) -> Login {
         if !snapshot.synced {
             return Login::wait(DelayReason::NotSynced);
         }
-        if snapshot.ring_min_version >= 1 && snapshot.choose(entry.key()) != Some(entry.backend()) {
+        if snapshot.ring_min_version >= 1 && snapshot.place(entry.key()) != Some(entry.backend()) {
             return Login::of(Decision::Wait(DelayReason::Weak), Note::Confirm);
         }
     }

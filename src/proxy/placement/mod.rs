@@ -300,7 +300,7 @@ impl Placement {
         let snapshot = self.snapshot.load();
         let known = self.user_table.peek(key, clock::wall(), snapshot);
         let slot = known.map(|entry| entry.backend());
-        let home = slot.or_else(|| snapshot.choose(key));
+        let home = slot.or_else(|| snapshot.place(key));
         let home = home.and_then(|slot| snapshot.backend(slot));
         let lives_there = home.is_some_and(|home| home.id == backend && home.shown.role.is_none())
             && !snapshot.locators.is_changing(backend);

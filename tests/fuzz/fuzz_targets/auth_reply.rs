@@ -21,7 +21,7 @@ static SNAPSHOT: LazyLock<Snapshot> = LazyLock::new(|| Snapshot {
     clocks_differ: false,
     partner: None,
     half: None,
-    rings_before_loss: Default::default(),
+    earlier_rings: Default::default(),
     generation: 1,
     handshaked: true,
     synced: true,

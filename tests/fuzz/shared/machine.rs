@@ -87,6 +87,10 @@ impl BackendConnections for Users {
     fn kick_at(&mut self, _: UserHash, _: BackendId) -> Option<Mono> {
         None
     }
+
+    fn take_listed_users(&mut self, _: BackendId, _: Mono) -> Option<Vec<UserHash>> {
+        None
+    }
 }
 
 /// A proxy without clients.

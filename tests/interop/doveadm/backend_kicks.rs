@@ -9,7 +9,7 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;
 
-use homing_kit::standalone::{self, line::Line};
+use homing_kit::standalone::{self, homing::run, line::Line};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -273,6 +273,47 @@ fn return_by_command(version: Version) {
         "can damage mailboxes",
         "set doveadm_backend_port",
     ]);
+}
+
+#[test]
+fn a_user_whom_a_crashed_proxy_has_not_saved_leaves_her_backend_only_after_a_kick() {
+    for has_doveadm in [true, false] {
+        let mut tier = KickTier::start(Version::V24, |mut homing, site| {
+            let only = format!("\"{}\"", site.address(BACKENDS[0]));
+            homing.change("director_mail_servers", &only);
+            let state = format!("{:?}", homing.path("state"));
+            match has_doveadm {
+                true => with_doveadm(homing.set("state_path", &state), site),
+                false => homing.set("state_path", &state),
+            }
+        });
+        let mut unknown = tier.log_in(BACKENDS[0], FORGOTTEN);
+        let proxy = &mut tier.mixed.homing;
+        wait_until("the proxy has saved that it serves", PATIENCE, || {
+            let records = fs::read_to_string(proxy.site.path("state.records"));
+            records.is_ok_and(|records| records.contains("RECORD\t6\t"))
+        });
+        proxy.crash_and_restart();
+        tier.mixed.wait_log(&["was lost without a clean stop"]);
+
+        let [first, second] = [0, 1].map(|number| tier.mixed.backend(number));
+        tier.mixed.give(&["backend", "add", &second]);
+        let site = &tier.mixed.homing.site;
+        let (status, _, said) = run(site.admin_command(&["backend", "disable", &first]));
+        assert_eq!(status, if has_doveadm { 0 } else { 75 }, "{said}");
+        assert_eq!(said.contains("new users stay"), !has_doveadm, "{said}");
+        let (_, verdict, _) = run(site.admin_command(&["status", "--json", "--check"]));
+        assert_eq!(
+            verdict.contains("hash_ring_held"),
+            !has_doveadm,
+            "{verdict}"
+        );
+
+        let _again = tier.log_in(PROXY, FORGOTTEN);
+        let (elsewhere, _) = tier.mixed.backends[1].doveadm(&["who"]);
+        assert_eq!(elsewhere.contains(FORGOTTEN), has_doveadm, "{elsewhere}");
+        assert_eq!(is_alive(&mut unknown), !has_doveadm);
+    }
 }
 
 #[test]

@@ -70,6 +70,14 @@ impl Line {
         self.hear("READY=1");
     }
 
+    /// Kills the process, and starts it again with a new log. Waits until it is ready.
+    pub fn crash_and_restart(&mut self) {
+        self.signal(Signal::SIGKILL);
+        waitpid(self.main, None).unwrap();
+        self.main = spawn(&self.site, self.site.command());
+        self.hear("READY=1");
+    }
+
     /// Whether systemd was told by now that it is ready. What else it was told is forgotten.
     pub fn is_ready(&self) -> bool {
         let mut bytes = [0; 1024];

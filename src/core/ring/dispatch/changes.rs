@@ -2,7 +2,6 @@
 
 use crate::ring::Ring;
 use crate::ring::driver::{CommandError, Table};
-use crate::ring::evidence::Serving;
 use crate::ring::mesh::MeshEvent;
 use homing_wire::ring::RollCall;
 
@@ -78,7 +77,9 @@ impl Ring {
             rules.roll_call_is_home(&outcome);
         }
         if tier.leases().is_backed() && self.evidence.serving.is_announced() {
-            Serving::roll_call_is_home(&outcome, &mut self.records, tier);
+            self.evidence
+                .serving
+                .roll_call_is_home(&outcome, &mut self.records, tier);
         }
         if tier.leases().is_backed() && tier.rounds().awaits_majority() && tier.may_be_synced() {
             self.become_synced(table);

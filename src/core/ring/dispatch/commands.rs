@@ -79,7 +79,8 @@ impl Ring {
         }
         let begun = match request {
             &Request::Command(TierCommand::Move(user, to))
-                if self.move_waits(user, to, table)
+                if self.awaits_entry(user, to, table)
+                    || self.move_waits(user, to, table)
                     || self.departure_for(user, to, table).is_some() =>
             {
                 self.plan_move(SingleMove { ticket, user, to })

@@ -1,5 +1,7 @@
 //! MAY-LEAVE at each proxy, and what follows when a departure of this one has ended.
 
+use std::collections::BTreeMap;
+
 use crate::evidence::HeldUsers;
 use crate::ring::Ring;
 use crate::ring::driver::{
@@ -37,12 +39,23 @@ impl Ring {
 
     /// See [`crate::ring::RingView::held_users`].
     pub(in crate::ring) fn held_users(&self) -> Vec<(HeldUsers, bool)> {
-        let held = self.moves.departures().held_users(self.tier.now().mono);
-        let wanted = held.filter_map(|held| {
+        let now = self.tier.now().mono;
+        let known = self.moves.departures().held_users(now);
+        // Where known users stay too, they are the ones to name.
+        let all = self.evidence.held_new_users(now).chain(known);
+        let held = BTreeMap::from_iter(all.map(|held| (held.backend, held)));
+        let wanted = held.into_values().filter_map(|held| {
             let is_down = self.backends().find(held.backend)?.down;
             (is_down || self.tier.drains().is_active(held.backend)).then_some((held, is_down))
         });
         wanted.collect()
+    }
+
+    /// See [`crate::ring::RingView::held_hash_ring`].
+    pub(in crate::ring) fn held_hash_ring(&self) -> Option<HeldUsers> {
+        let is_held = !self.tier.snapshot().earlier_rings.is_empty();
+        let mut held = self.evidence.held_new_users(self.tier.now().mono);
+        held.next().filter(|_| is_held)
     }
 
     /// Handles a received MAY-LEAVE line.

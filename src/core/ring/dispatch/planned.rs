@@ -55,6 +55,22 @@ impl Ring {
         })
     }
 
+    /// Gives an unknown user an entry where a lost or missing proxy may have placed her, so that she leaves that backend
+    /// only on evidence. Returns true if that must wait.
+    pub(super) fn awaits_entry<T: Table>(
+        &mut self,
+        user: UserHash,
+        to: BackendId,
+        table: &mut T,
+    ) -> bool {
+        let tier = &mut self.tier;
+        let Ok((key, _)) = UserMoves::check_target(user, to, tier, table) else {
+            return false;
+        };
+        let in_doubt = self.evidence.backend_in_doubt(key, tier);
+        in_doubt.is_some_and(|backend| !evidence::enter(user, backend, tier, table))
+    }
+
     /// The user and her backend, if that must close her connections before she moves. `None` also if the move is rejected,
     /// or changes nothing.
     pub(super) fn departure_for<T: Table>(
@@ -126,7 +142,8 @@ impl Ring {
             }
             let is_departing = self.moves.departures().has_single(single);
             let is_free = may_begin && self.task_waits.take_free(plan, 1, now).is_some();
-            let is_due = is_free || !self.move_waits(single.user, single.to, table);
+            let is_due = !self.awaits_entry(single.user, single.to, table)
+                && (is_free || !self.move_waits(single.user, single.to, table));
             let result = if is_due && !is_departing {
                 self.task_waits.remove(plan, &mut self.tier);
                 self.graceful.forget(single.ticket);

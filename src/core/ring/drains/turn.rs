@@ -185,7 +185,9 @@ impl Drain {
         self.shard = 0;
         self.backlog.passed(self.shown.moved);
         let is_occupied = std::mem::take(&mut self.is_occupied);
-        self.shown.state = if std::mem::take(&mut self.has_held_users) {
+        let now = mover.tier.now().mono;
+        let of_new_users = (mover.evidence).obstacle_of_new_users(self.shown.backend, now);
+        self.shown.state = if std::mem::take(&mut self.has_held_users) || of_new_users.is_some() {
             DrainState::Held
         } else if is_occupied {
             // Somebody may have come since, such as by a move.

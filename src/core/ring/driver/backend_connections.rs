@@ -61,4 +61,8 @@ pub trait BackendConnections {
     /// Has a backend end the processes of a user, if that is possible within a second. Returns when the last `who` was
     /// sent that has lacked the user.
     fn kick_at(&mut self, user: UserHash, backend: BackendId) -> Option<Mono>;
+
+    /// The users in a backend's `who` that was sent at `since` or later. Those who have their entry there may be missing.
+    /// `None`: there is no such answer yet, and the backend is asked.
+    fn take_listed_users(&mut self, backend: BackendId, since: Mono) -> Option<Vec<UserHash>>;
 }

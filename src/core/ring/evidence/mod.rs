@@ -3,34 +3,31 @@
 //! | module | what it is about |
 //! |---|---|
 //! | `serving` | which proxies may have connections, and which are lost |
+//! | `lost_rings` | the users whom a lost proxy has placed, and not announced |
 //!
 //! Any proxy may lift a record. The lift outranks only the record that this proxy has seen, and no later one.
 
+mod lost_rings;
 mod serving;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::collections::BTreeMap;
 
 use super::driver::{BackendConnections, Clientele, Event, Notice, Table};
 use super::records::RecordKeeper;
 use super::tier::TierState;
 use super::timers::Timer;
-use crate::evidence::{Connections, Doubt, GivenUp, Obstacle, PROCESS_LIFETIME, Sign};
-use crate::records::{RecordChange, RecordKind};
-use crate::users::{SHARDS, Shard};
-use crate::{BackendSlot, Mono, UserHash};
+use crate::evidence::{Connections, Doubt, GivenUp, HeldUsers, Obstacle, PROCESS_LIFETIME, Sign};
+use crate::records::{Record, RecordChange, RecordKind};
+use crate::{Mono, UserHash, UserKey};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::Task;
 
+use lost_rings::LostRings;
+pub(crate) use lost_rings::enter;
 pub(crate) use serving::Serving;
 
 /// With this many records, one for each backend stands for all further users. Each change rewrites their file.
 const MAX_USER_RECORDS: usize = 2000;
-/// The record of a loss follows the proxy's last contact within this time. A backend that went down earlier has got no
-/// new user from that proxy.
-const LOSS_DELAY_SECS: u64 = 60;
-/// How often to look whether a backend that holds up new users still has known ones.
-const RECOUNT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A record, as this process has known it.
 #[derive(Clone, Copy, Debug)]
@@ -46,6 +43,7 @@ struct Age {
 struct Versions {
     given_up: u64,
     overruled: u64,
+    lost_rings: u64,
     backends: u64,
     listed: usize,
     is_serving: bool,
@@ -56,6 +54,7 @@ struct Versions {
 pub(crate) struct Evidence {
     pub serving: Serving,
     given_up: GivenUp,
+    lost_rings: LostRings,
     ages: BTreeMap<Connections, Age>,
     /// Health says nothing of a backend that is missing here.
     signs: BTreeMap<BackendId, Sign>,
@@ -92,14 +91,45 @@ impl Evidence {
         now: Mono,
     ) -> Option<(Obstacle, Mono)> {
         let (connections, record) = self.given_up.keeping(user, backend)?;
-        let age = self.ages.get(&connections);
-        let end = age.and_then(|age| age.expiry(connections.doubt));
+        Some(self.obstacle_of(connections, record, now))
+    }
+
+    /// Why a backend keeps getting the new users that it had before the loss of a proxy, and since when this proxy knows
+    /// that.
+    pub fn obstacle_of_new_users(&self, backend: BackendId, now: Mono) -> Option<(Obstacle, Mono)> {
+        let since = self.lost_rings.open_since(backend)?;
+        let (connections, record) = self.given_up.of_lost_proxy(backend)?;
+        Some((self.obstacle_of(connections, record, now).0, since))
+    }
+
+    /// The backends that have an [`Evidence::obstacle_of_new_users`].
+    pub fn held_new_users(&self, now: Mono) -> impl Iterator<Item = HeldUsers> {
+        self.lost_rings.open_backends().filter_map(move |backend| {
+            Some(HeldUsers {
+                backend,
+                count: 0,
+                obstacle: self.obstacle_of_new_users(backend, now)?.0,
+            })
+        })
+    }
+
+    /// The backend at which a user without an entry may have a process, by a proxy that is lost or missing.
+    pub fn backend_in_doubt(&self, key: UserKey, tier: &TierState) -> Option<BackendId> {
+        let backend = tier.address_of(tier.snapshot().place(key)?)?;
+        let is_open = self.lost_rings.open_since(backend).is_some();
+        let is_in_doubt = is_open || self.serving.has_missing_proxy();
+        (is_in_doubt && is_required(backend, tier)).then_some(backend)
+    }
+
+    fn obstacle_of(&self, key: Connections, record: &Record, now: Mono) -> (Obstacle, Mono) {
+        let age = self.ages.get(&key);
+        let end = age.and_then(|age| age.expiry(key.doubt));
         let obstacle = Obstacle::GivenUp {
-            doubt: connections.doubt,
+            doubt: key.doubt,
             whose: record.text.to_string(),
             minutes: end.map(|end| end.duration_since(now).as_secs().div_ceil(60)),
         };
-        Some((obstacle, age.map_or(now, |age| age.known_since)))
+        (obstacle, age.map_or(now, |age| age.known_since))
     }
 
     /// The records in force, as of the last [`Evidence::advance`].
@@ -181,9 +211,12 @@ impl Evidence {
         let now = tier.now().mono;
         let is_due = tier.mesh.timers_mut().take_due(Timer::Evidence, now);
         if is_due || self.reviewed != Some(self.versions(tier)) {
+            // A proxy without others sends no roll call.
+            let me = tier.mesh.me();
+            self.serving.share_weights(|proxy| proxy == me, tier);
             self.follow_overrules(tier, table);
             self.review(records, tier);
-            self.hold_unannounced_users(tier, table);
+            self.lost_rings.review(&self.given_up, records, tier, table);
             self.reviewed = Some(self.versions(tier));
         }
     }
@@ -233,6 +266,7 @@ impl Evidence {
         Versions {
             given_up: tier.records().version_of(RecordKind::GivenUp),
             overruled: tier.records().version_of(RecordKind::Overrule),
+            lost_rings: tier.records().version_of(RecordKind::LostRing),
             backends: tier.backends().changes(),
             listed: tier.mesh.listed().count(),
             is_serving: self.serving.is_announced() && tier.is_synced(),
@@ -286,30 +320,6 @@ impl Evidence {
         };
     }
 
-    /// A lost proxy may have placed users of whom no other has heard. So while the known users of a failed backend wait
-    /// because of that loss, so do the new ones who hash to it.
-    fn hold_unannounced_users<T: Table>(&self, tier: &mut TierState, table: &mut T) {
-        let mut holding = BTreeSet::new();
-        for (connections, record) in self.given_up.iter() {
-            let sign = self.signs.get(&connections.backend);
-            if connections.doubt == Doubt::LostProxy
-                && sign.is_some_and(|sign| !sign.is_answer())
-                && let Some(backend) = tier.backends().find(connections.backend)
-                && backend.down
-                && record.since.0 <= backend.last_updown_change.0.saturating_add(LOSS_DELAY_SECS)
-                && has_users(backend.slot, table)
-            {
-                holding.insert(backend.id);
-            }
-        }
-        if !holding.is_empty() {
-            // With a doveadm port the known users may leave one by one.
-            let recount = tier.now().mono + RECOUNT_INTERVAL;
-            tier.mesh.timers_mut().set(Timer::Evidence, recount);
-        }
-        tier.show_holding_new_users(holding);
-    }
-
     /// A backend without a health check answers as long as it is up.
     fn answers(&self, backend: BackendId, tier: &TierState) -> bool {
         match self.signs.get(&backend) {
@@ -339,11 +349,6 @@ impl Age {
         let since = self.answered_since.filter(|_| doubt.expires())?;
         Some(since + PROCESS_LIFETIME)
     }
-}
-
-fn has_users<T: Table>(slot: BackendSlot, table: &mut T) -> bool {
-    let count = |shard: &mut Shard| shard.users_per_backend().get(usize::from(slot.0)).copied();
-    (0..SHARDS).any(|shard| table.with(shard, count).is_some_and(|users| users > 0))
 }
 
 fn give_up(connections: Connections, text: &str, records: &mut RecordKeeper, tier: &mut TierState) {

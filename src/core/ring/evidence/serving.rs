@@ -7,6 +7,7 @@
 use std::net::SocketAddr;
 
 use super::give_up_everywhere;
+use super::lost_rings::{self, Weights, present_weights};
 use crate::evidence::{Doubt, proxy_in_words};
 use crate::records::{RecordChange, RecordKind};
 use crate::ring::driver::{BackendConnections, Clientele, LocalProxy, Notice, Table};
@@ -26,6 +27,11 @@ pub(crate) struct Serving {
     leaves_sessions: bool,
     /// Whether the record was wanted at the last look, and the version of the records then.
     last_state: Option<(bool, u64)>,
+    /// The weights that all proxies with a record have last had, or those of the state file. A proxy that is missing
+    /// still places by these.
+    shared_weights: Option<Weights>,
+    /// The last roll call has not passed some proxy with a record.
+    has_missing_proxy: bool,
 }
 
 fn key(proxy: MemberId) -> Vec<u8> {
@@ -43,15 +49,14 @@ fn serving_proxies(tier: &TierState) -> impl Iterator<Item = MemberId> {
     keys.filter_map(|(key, _)| Some(str::from_utf8(key).ok()?.parse::<SocketAddr>().ok()?.into()))
 }
 
-fn record_loss(proxy: MemberId, records: &mut RecordKeeper, tier: &mut TierState) {
-    let notice = Notice::ProxyLost(proxy);
-    let words = proxy_in_words(proxy);
-    give_up_everywhere(Doubt::LostProxy, &words, notice, records, tier);
-}
-
 impl Serving {
     pub fn is_announced(&self) -> bool {
         self.is_announced
+    }
+
+    /// Whether a proxy that may have connections is out of reach, and does not count as lost yet.
+    pub(super) fn has_missing_proxy(&self) -> bool {
+        self.has_missing_proxy
     }
 
     /// The process before this one has handed over its sessions. Or, with `false`, the lease has expired.
@@ -106,11 +111,11 @@ impl Serving {
         let has_record = has_record(me, tier);
         if !std::mem::replace(&mut self.is_announced, true) {
             if has_record {
-                record_loss(me, records, tier);
+                self.record_loss(me, records, tier);
             }
             if tier.requires_evidence() && !tier.has_fencing() {
                 // No roll call will ever tell of the proxies of a former ring.
-                Serving::lose_all_but(|proxy| proxy == me, records, tier);
+                self.lose_all_but(|proxy| proxy == me, records, tier);
             } else if serving_proxies(tier).any(|proxy| !tier.mesh.is_listed(proxy)) {
                 tier.questions.urge_roll_call();
             }
@@ -130,6 +135,7 @@ impl Serving {
 
     /// A roll call of ours has passed a majority. A proxy with a record that it does not list is lost.
     pub fn roll_call_is_home(
+        &mut self,
         outcome: &RollOutcome,
         records: &mut RecordKeeper,
         tier: &mut TierState,
@@ -140,16 +146,44 @@ impl Serving {
             let mut entries = outcome.call.proxies.iter();
             proxy == me || entries.any(|entry| processes.contains(&entry.proxy))
         };
-        Serving::lose_all_but(is_listed, records, tier);
+        self.lose_all_but(is_listed, records, tier);
+        let present = outcome.present();
+        let is_present = |proxy| present.contains(&fingerprint(proxy));
+        self.has_missing_proxy = !serving_proxies(tier).all(is_present);
+        if !outcome.call.flags.backends_differ {
+            self.share_weights(is_present, tier);
+        }
+    }
+
+    /// The backends are those of the state file, by which the process before has placed users.
+    pub fn recall_weights(&mut self, tier: &TierState) {
+        self.shared_weights = Some(present_weights(tier));
+    }
+
+    /// Notes the present weights, if all proxies with a record have them.
+    pub(super) fn share_weights(&mut self, has_them: impl Fn(MemberId) -> bool, tier: &TierState) {
+        if self.is_announced && tier.is_synced() && serving_proxies(tier).all(has_them) {
+            self.shared_weights = Some(present_weights(tier));
+        }
+    }
+
+    fn record_loss(&self, proxy: MemberId, records: &mut RecordKeeper, tier: &mut TierState) {
+        let notice = Notice::ProxyLost(proxy);
+        let words = proxy_in_words(proxy);
+        give_up_everywhere(Doubt::LostProxy, &words, notice, records, tier);
+        let shared = self.shared_weights.clone();
+        let weights = shared.unwrap_or_else(|| present_weights(tier));
+        lost_rings::record(weights, records, tier);
     }
 
     fn lose_all_but(
+        &self,
         is_alive: impl Fn(MemberId) -> bool,
         records: &mut RecordKeeper,
         tier: &mut TierState,
     ) {
         for lost in Vec::from_iter(serving_proxies(tier).filter(|&proxy| !is_alive(proxy))) {
-            record_loss(lost, records, tier);
+            self.record_loss(lost, records, tier);
             records.lift(RecordKind::Serving, &key(lost), tier);
         }
     }

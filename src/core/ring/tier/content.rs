@@ -114,9 +114,12 @@ impl TierState {
         self.is_stale |= self.builder.set_evacuating(backend, is_evacuating);
     }
 
-    /// See [`crate::snapshot::Snapshot::may_have_lost_place`].
-    pub fn show_holding_new_users(&mut self, backends: BTreeSet<BackendId>) {
-        self.is_stale |= self.builder.set_holding_new_users(backends);
+    /// Follows the records of lost proxies' hash rings. If that gives new users other backends, they wait until all
+    /// proxies agree, as after a change of weights.
+    pub fn follow_lost_rings(&mut self) {
+        if self.builder.follow_lost_rings() && self.is_handshaked() {
+            self.sync_ring();
+        }
     }
 
     pub fn drains(&self) -> &Drains {

@@ -23,7 +23,9 @@ pub(super) struct Unconfirmed {
 impl TierState {
     /// Gives a new snapshot its part for a half.
     pub(super) fn complete_snapshot(&mut self, next: &mut Snapshot) {
-        if self.has_fencing() && !Arc::ptr_eq(&self.snapshot.rings, &next.rings) {
+        let places_alike = Arc::ptr_eq(&self.snapshot.rings, &next.rings)
+            && Arc::ptr_eq(&self.snapshot.earlier_rings, &next.earlier_rings);
+        if self.has_fencing() && !places_alike {
             self.unconfirmed.half.add(&self.snapshot);
             self.unconfirmed.first_roll_call = self.barrier_start().first_roll_call;
         }

@@ -88,6 +88,7 @@ impl TierState {
     /// `first_number` should be random: lines of the process before may still be under way.
     pub fn new(mesh: Mesh, mut builder: SnapshotBuilder, first_number: u32) -> TierState {
         let now = mesh.now();
+        builder.follow_lost_rings();
         let has_others = mesh.members().iter().len() > 1;
         let questions = OpenQuestions::new(first_number);
         let locators = LocatorChanges::new(questions.barrier_start(now.mono), &mut builder);
@@ -237,6 +238,7 @@ impl TierState {
     }
 
     fn publish<T: Table>(&mut self, table: &mut T) {
+        self.follow_lost_rings();
         let start = self.barrier_start();
         let has_switched = self
             .switches

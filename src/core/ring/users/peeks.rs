@@ -65,7 +65,7 @@ pub(crate) fn unplaced_received<T: Table>(
     let snapshot = tier.fresh(table);
     if tier.mesh.informant() == Some(id)
         && let Some(Placed { key, slot, .. }) = Placed::new(hash, backend, None, tier)
-        && snapshot.choose(key) == Some(slot)
+        && snapshot.place(key) == Some(slot)
     {
         table.with(shard_of(key.hash), |shard| {
             shard.set_unplaced(key, backend, &snapshot)

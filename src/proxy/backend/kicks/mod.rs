@@ -9,6 +9,7 @@
 //! | `access` | the port, password and TLS of a backend |
 //! | `check` | the periodic login at each port |
 //! | `departing` | users whose move waits for a `who` without them |
+//! | `listings` | users at a backend whom the user table lacks |
 //! | `places` | whether a user lives at a backend |
 //! | `queue` | the work at one backend: whom to kick, and how long to wait |
 //! | `report` | the log and the metrics |
@@ -20,6 +21,7 @@
 mod access;
 mod check;
 mod departing;
+mod listings;
 mod places;
 mod queue;
 mod report;
@@ -42,6 +44,7 @@ use crate::backend::probed::Probed;
 use crate::registry::{LiveSession, Registry};
 pub use access::{DoveadmAccess, DoveadmDial};
 use departing::DepartingUsers;
+use listings::Listings;
 pub use returns::ReturnCheck;
 use returns::ReturnGuard;
 pub use returns::tag_of;
@@ -52,6 +55,8 @@ enum KickRequest {
     Leaving(Arc<LiveSession>),
     /// Kick the [`DepartingUsers`] of this backend.
     Departing(BackendId),
+    /// Put this backend's users into the [`Listings`].
+    List(BackendId),
     /// Kick all users of this backend who live elsewhere, and keep the guard until their processes are gone.
     Return(BackendId, Option<ReturnGuard>),
 }
@@ -64,6 +69,7 @@ pub struct BackendKicks {
     requests: OnceLock<Arc<Mailbox<KickRequest>>>,
     failing_ports: ArcSwap<Vec<Probed>>,
     departing: Arc<DepartingUsers>,
+    listings: Arc<Listings>,
 }
 
 impl BackendKicks {
@@ -110,6 +116,15 @@ impl BackendKicks {
             requests.send(KickRequest::Departing(backend));
         }
         absent_at
+    }
+
+    /// See [`homing_core::ring::BackendConnections::take_listed_users`].
+    pub fn take_listed_users(&self, backend: BackendId, since: Mono) -> Option<Vec<UserHash>> {
+        let users = self.listings.take(backend, since);
+        if let Some(requests) = self.requests.get().filter(|_| users.is_none()) {
+            requests.send(KickRequest::List(backend));
+        }
+        users
     }
 
     /// Applies changed CAs or pins, unless a reload has replaced `old` meanwhile.

@@ -185,7 +185,7 @@ impl Places<'_> {
     }
 
     fn ring_choice(&self, hash: UserHash) -> Option<BackendSlot> {
-        self.snapshot.choose(self.key(hash)?)
+        self.snapshot.place(self.key(hash)?)
     }
 
     fn is_here(&self, slot: BackendSlot) -> bool {

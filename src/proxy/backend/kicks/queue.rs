@@ -10,7 +10,9 @@ use homing_mail::doveadm::{UserList, UserMask};
 use homing_os::clock::{self, nanos};
 use homing_wire::identity::BackendId;
 
+use super::BackendKicks;
 use super::departing::DepartingUsers;
+use super::listings::Listings;
 use super::places::Places;
 use super::report::KickReport;
 use super::returns::ReturnGuard;
@@ -62,6 +64,9 @@ pub(super) struct KickQueue {
     departing: Arc<DepartingUsers>,
     /// The ring had requests for this backend at the end of the last round, or has made one since.
     has_departing: bool,
+    listings: Arc<Listings>,
+    /// The ring has asked for the backend's users since the last list.
+    owes_listing: bool,
     backend: BackendId,
     sweep: Option<Sweep>,
     /// When users were kicked, by the name in the backend's list.
@@ -76,11 +81,13 @@ pub(super) struct KickQueue {
 }
 
 impl KickQueue {
-    pub fn new(backend: BackendId, departing: Arc<DepartingUsers>) -> KickQueue {
+    pub fn new(backend: BackendId, kicks: &BackendKicks) -> KickQueue {
         KickQueue {
             leaving: BTreeMap::new(),
-            departing,
+            departing: Arc::clone(&kicks.departing),
             has_departing: false,
+            listings: Arc::clone(&kicks.listings),
+            owes_listing: false,
             backend,
             sweep: None,
             kicked: BTreeMap::new(),
@@ -127,6 +134,11 @@ impl KickQueue {
         self.next_round = self.next_round.min(now.after(nanos(ROUND_PAUSE)));
     }
 
+    /// The ring has asked for the backend's users. It does so each second, so that shortens no pause after a failure.
+    pub fn add_listing(&mut self) {
+        self.owes_listing = true;
+    }
+
     /// Begins a new sweep, for a backend that returns.
     pub fn add_return(&mut self, guard: Option<ReturnGuard>, now: Mono) {
         self.sweep = Some(Sweep::for_return(guard));
@@ -136,7 +148,8 @@ impl KickQueue {
 
     /// When the next round may begin. `None`: there is nothing to do.
     pub fn next_round(&self) -> Option<Mono> {
-        let has_work = !self.leaving.is_empty() || self.has_departing || self.sweep.is_some();
+        let is_asked = self.has_departing || self.owes_listing;
+        let has_work = !self.leaving.is_empty() || is_asked || self.sweep.is_some();
         has_work.then_some(self.next_round)
     }
 
@@ -169,6 +182,11 @@ impl KickQueue {
         self.is_stalled = self.kicked.values().filter(is_stuck).count() >= MAX_STUCK_USERS;
         if let Some(sweep) = &mut self.sweep {
             sweep.listed(list, places, now);
+        }
+        if std::mem::take(&mut self.owes_listing) {
+            let unassigned = list.names().filter(|name| places.is_unassigned(name));
+            let users = unassigned.flat_map(|name| places.hashes_of(name));
+            self.listings.put(self.backend, asked, users.collect());
         }
         if self.has_departing {
             let listed = BTreeSet::from_iter(list.names().flat_map(|name| places.hashes_of(name)));

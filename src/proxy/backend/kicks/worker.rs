@@ -186,6 +186,11 @@ impl KickWorker {
                         work.queue.add_departing(clock::mono());
                     }
                 }
+                KickRequest::List(backend) => {
+                    if let Some(tag) = tag_of(backend, &self.tier.user_table.snapshot()) {
+                        self.add_backend(backend, tag).queue.add_listing();
+                    }
+                }
                 KickRequest::Return(backend, guard) => {
                     if let Some(tag) = tag_of(backend, &self.tier.user_table.snapshot()) {
                         let work = self.add_backend(backend, tag);
@@ -208,7 +213,7 @@ impl KickWorker {
                 backend,
                 tag: Box::default(),
                 token: self.last_token,
-                queue: KickQueue::new(backend, Arc::clone(&self.kicks.departing)),
+                queue: KickQueue::new(backend, &self.kicks),
                 round: None,
             }
         });

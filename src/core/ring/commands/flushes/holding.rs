@@ -7,16 +7,19 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{BackendFlush, FlushPause};
-use crate::UserKey;
 use crate::evidence::{HeldUsers, Obstacle};
-use crate::ring::commands::mover::Mover;
-use crate::ring::driver::{Asker, CommandError, Table};
+use crate::ring::commands::mover::{Mover, ROOM_PAUSE};
+use crate::ring::driver::{Asker, BackendConnections, CommandError, Table};
 use crate::ring::moves::departures::Departures;
-use crate::ring::tier::TierState;
+use crate::ring::tier::{TierState, takes_users};
+use crate::ring::timers::Timer;
+use crate::{Mono, UserKey};
 use homing_wire::identity::BackendId;
 
 /// Health's pause between two attempts. A user whose login waits is asked for each second.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
+/// A doveadm port that works has listed its users within this time from the record of a loss.
+const LISTING_TIME: Duration = Duration::from_secs(7);
 
 #[derive(Debug, Default)]
 pub(super) struct Holding {
@@ -24,6 +27,8 @@ pub(super) struct Holding {
     departing: Vec<UserKey>,
     /// The users who stay at the present backend.
     held: BTreeSet<UserKey>,
+    /// A backend that must be empty, and keeps getting new users.
+    new_users: Option<HeldUsers>,
     /// Why one user stays, and how many do at the earlier backends.
     summary: Option<HeldUsers>,
 }
@@ -62,6 +67,15 @@ impl Holding {
         });
     }
 
+    /// Notes that a backend keeps getting new users.
+    pub fn add_new_users(&mut self, backend: BackendId, obstacle: Obstacle) {
+        self.new_users = Some(HeldUsers {
+            backend,
+            count: 0,
+            obstacle,
+        });
+    }
+
     /// The flush goes on to its next backend. Returns whether users stay at this one.
     pub fn end_backend(&mut self) -> bool {
         let count = std::mem::take(&mut self.held).len();
@@ -73,8 +87,31 @@ impl Holding {
 
     pub fn into_result(self) -> Result<(), CommandError> {
         let held = self.summary.filter(|summary| summary.count > 0);
+        let held = held.or(self.new_users);
         held.map_or(Ok(()), |held| Err(CommandError::Held(Box::new(held))))
     }
+}
+
+/// Why a backend that must be empty keeps getting new users, and since when this proxy knows that.
+pub(super) fn obstacle_of_new_users<T: Table>(
+    backend: BackendId,
+    mover: &Mover<'_, T>,
+) -> Option<(Obstacle, Mono)> {
+    let obstacle = (mover.evidence).obstacle_of_new_users(backend, mover.tier.now().mono);
+    obstacle.filter(|_| !mover.tier.backends().find(backend).is_some_and(takes_users))
+}
+
+/// Whether the backend's `who` may end that obstacle in a moment. If so, the next turn is planned.
+pub(super) fn awaits_listing<T: Table>(backend: BackendId, mover: &mut Mover<'_, T>) -> bool {
+    let now = mover.tier.now().mono;
+    let is_new = |(_, since): (Obstacle, Mono)| now < since + LISTING_TIME;
+    let waits = obstacle_of_new_users(backend, mover).is_some_and(is_new)
+        && mover.table.proxy().can_kick_at(backend);
+    if waits {
+        let timers = mover.tier.mesh.timers_mut();
+        timers.advance(Timer::Flushes, now + ROOM_PAUSE);
+    }
+    waits
 }
 
 impl BackendFlush {
@@ -95,7 +132,8 @@ impl BackendFlush {
 
     /// Plans health's next attempt, if users have stayed.
     pub(super) fn tries_again(&mut self, tier: &TierState) -> bool {
-        if self.ticket.asker() != Asker::Health || self.holding.held.is_empty() {
+        let has_stayed = self.holding.new_users.is_some() || !self.holding.held.is_empty();
+        if self.ticket.asker() != Asker::Health || !has_stayed {
             return false;
         }
         self.holding = Holding::default();

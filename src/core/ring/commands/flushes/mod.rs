@@ -399,6 +399,9 @@ impl BackendFlush {
             if !self.move_found_users(backend, pace, mover) {
                 return false;
             }
+            if self.shard == 0 && holding::awaits_listing(backend, mover) {
+                return false;
+            }
             let list = mover.task_waits.get(Plan::Flush(self.ticket, backend));
             if self.shard < SHARDS {
                 self.find_users(backend, mover);
@@ -620,6 +623,7 @@ impl BackendFlush {
         lines: &mut BackendLines,
         mover: &mut Mover<'_, T>,
     ) {
+        let of_new_users = holding::obstacle_of_new_users(backend, mover);
         let tier = &mut *mover.tier;
         self.shard = 0;
         self.backlog.passed(self.moved);
@@ -658,7 +662,14 @@ impl BackendFlush {
             }
             tier.end_batch();
         }
-        if !self.must_look_again(backend, tier) && !self.tries_again(tier) {
+        if self.must_look_again(backend, tier) {
+            return;
+        }
+        let keeps_new_users = of_new_users.is_some();
+        if let Some((obstacle, _)) = of_new_users {
+            self.holding.add_new_users(backend, obstacle);
+        }
+        if !self.tries_again(tier) {
             if staying == 0 && self.must_note_closing(backend, tier) {
                 lines.drop_backend(backend, Fate::Emptied, None, None, tier);
             }
@@ -669,7 +680,7 @@ impl BackendFlush {
                 .take(plan, tier)
                 .and_then(|list| list.staying_task);
             self.staying += staying;
-            let has_held_users = self.holding.end_backend();
+            let has_held_users = self.holding.end_backend() || keeps_new_users;
             self.not_emptied
                 .extend((staying > 0 || has_held_users).then_some(backend));
             self.staying_task = task.or(self.staying_task.take());
