@@ -25,7 +25,7 @@ use homing_user_table::UserTable;
 use homing_wire::identity::BackendService;
 
 use super::targets::Targets;
-use crate::backend::password_tests::records::{Claim, TestState, TestedServer};
+use crate::backend::password_tests::records::{Allotment, Claim, TestState, TestedServer};
 use crate::backend::password_tests::{PasswordTest, RecordRing};
 use crate::backend::tls_choice::with_starttls;
 use crate::listen::listeners::Listeners;
@@ -115,6 +115,7 @@ impl WrongPasswords {
         else {
             return false;
         };
+        let allotment = Allotment::of(view.me, &view.proxies);
         match test.server.state(&self.records()) {
             Some(TestState::Rejects) => {}
             Some(TestState::Accepts { login, .. }) if login == test.login => {
@@ -124,9 +125,9 @@ impl WrongPasswords {
             // Proxies behind that neighbour would not learn of the account, and might use it too.
             _ if view.has_older_neighbour
                 && view.proxies.len() > ALL_NEIGHBOURS
-                && !test.account.is_allotted_to(view.me, &view.proxies) =>
+                && !allotment.has(test.account) =>
             {
-                self.proxy.password_tests.await_other_account(test.server);
+                (self.proxy.password_tests).restrict(test.server, allotment, clock::mono());
                 return false;
             }
             Some(TestState::Begun { tries, .. }) => {

@@ -61,7 +61,6 @@ fn proxies_that_directors_separate_test_a_backend_with_different_accounts() {
     let mut tier = Tier::builder()
         .proxies(4)
         .imap_backends(1)
-        .set("director_fencing", "false")
         .without_proxies();
     tier.proxies = [0, 2].map(|number| tier.settings(number).start()).into();
     let auth = tier.path("dovecot-auth");

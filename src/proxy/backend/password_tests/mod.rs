@@ -26,7 +26,7 @@ use homing_settings::mail::serves_mail;
 use homing_settings::mail_auth::MailAuth;
 use parking_lot::Mutex;
 
-use records::{Account, TestState, TestedServer};
+use records::{Account, Allotment, TestState, TestedServer};
 use schedule::Schedule;
 
 /// The ring, as the tests need it.
@@ -92,7 +92,7 @@ impl PasswordTests {
         let (server, is_used) = (test.server, test.account.is_used(records));
         let mut schedule = self.schedule.lock();
         schedule.follow(server, records, now);
-        if !is_used {
+        if !is_used && schedule.allows(test.account, now) {
             self.begin(test, &mut schedule, now);
         }
         schedule.holds_login(server, patience, now)
@@ -132,9 +132,9 @@ impl PasswordTests {
         }
     }
 
-    /// A test has sent nothing, so the next login at its server may begin another one.
-    pub(crate) fn await_other_account(&self, server: TestedServer) {
-        self.schedule.lock().end_pause(server);
+    /// See [`Schedule::restrict`].
+    pub(crate) fn restrict(&self, server: TestedServer, allotment: Allotment, now: Mono) {
+        self.schedule.lock().restrict(server, allotment, now);
     }
 
     /// This proxy's test is over. `has_result`: logins may wait for a record with its result, or another proxy's.

@@ -155,12 +155,6 @@ impl Account {
         format!("{:08x}", self.0).into_bytes()
     }
 
-    /// Whether this is the one proxy that may use the account where records do not reach all.
-    pub fn is_allotted_to(self, proxy: MemberId, proxies: &BTreeSet<MemberId>) -> bool {
-        let turn = (self.0 as usize).checked_rem(proxies.len());
-        turn.and_then(|turn| proxies.iter().nth(turn)) == Some(&proxy)
-    }
-
     /// Whether a test has used the account, or is about to.
     pub fn is_used(self, records: &Records) -> bool {
         (records.get(RecordKind::TestedAccount, &self.key())).is_some()
@@ -179,6 +173,26 @@ impl Account {
             key: self.key(),
             text: claim.as_ref().map(Claim::to_string),
         }
+    }
+}
+
+/// The accounts that only one proxy uses, where the records of used ones do not reach all.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Allotment {
+    position: usize,
+    proxies: usize,
+}
+
+impl Allotment {
+    pub fn of(proxy: MemberId, proxies: &BTreeSet<MemberId>) -> Allotment {
+        Allotment {
+            position: proxies.range(..proxy).count(),
+            proxies: proxies.len(),
+        }
+    }
+
+    pub fn has(self, account: Account) -> bool {
+        (account.0 as usize).checked_rem(self.proxies) == Some(self.position)
     }
 }
 

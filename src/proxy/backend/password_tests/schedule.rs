@@ -8,7 +8,7 @@ use std::time::Duration;
 use homing_core::Mono;
 use homing_core::records::Records;
 
-use super::records::{Account, TestState, TestedServer};
+use super::records::{Account, Allotment, TestState, TestedServer};
 
 /// The time from one test of a server to the next. It doubles after each test that shows nothing, since each of those
 /// may cost another account a rejection.
@@ -34,6 +34,8 @@ pub(super) struct Schedule {
     last_tests: BTreeMap<TestedServer, LastTest>,
     /// This proxy's tests.
     running: BTreeMap<TestedServer, Account>,
+    /// This proxy's accounts, and until when that counts.
+    allotment: Option<(Allotment, Mono)>,
 }
 
 impl Schedule {
@@ -77,11 +79,15 @@ impl Schedule {
         self.running.remove(&server);
     }
 
-    /// The server's next test is due at once.
-    pub fn end_pause(&mut self, server: TestedServer) {
-        if let Some(last) = self.last_tests.get_mut(&server) {
-            last.next = Mono(0);
-        }
+    /// A test has sent nothing, since its account is another proxy's. The next one is due at once, with an own account.
+    pub fn restrict(&mut self, server: TestedServer, allotment: Allotment, now: Mono) {
+        self.allotment = Some((allotment, now + PAUSE));
+        self.last_tests.entry(server).or_default().next = now;
+    }
+
+    /// Whether a first test may use this account, as far as [`Schedule::restrict`] has lately said.
+    pub fn allows(&self, account: Account, now: Mono) -> bool {
+        (self.allotment).is_none_or(|(allotment, until)| until <= now || allotment.has(account))
     }
 
     /// The server's last test will have no result, so logins need not wait.
