@@ -531,7 +531,8 @@ fn a_backend_without_known_users_is_emptied_only_when_its_who_has_named_the_othe
                 backend: Some(scene.backend),
                 max: None,
             });
-            assert!(has_doveadm == (answer == Some(Answer::Done)) && has_doveadm != scene.pages());
+            assert_eq!(answer == Some(Answer::Done), has_doveadm);
+            assert!(has_doveadm != scene.has_held_hash_ring() && !scene.pages());
             scene.site.wait(5 * SECOND);
         }
         assert_eq!(scene.displaced(&users) > 0, has_doveadm);

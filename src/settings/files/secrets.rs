@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use homing_os::files::is_exposed_secret;
 
 use super::error::SetupError;
-use crate::{Config, key};
+use crate::{Certificate, Config, RingTls, key};
 
 /// Files, each with a setting that names it.
 type NamedFiles = BTreeMap<PathBuf, &'static str>;
@@ -41,13 +41,39 @@ impl Config {
         let of_tags = Vec::from_iter(self.own_tags().map(|(_, own)| own));
         let configs = of_tags.iter().chain([self]);
         let for_backends = configs.filter_map(Config::certificate_for_backends);
-        let for_backends = for_backends.map(|it| (it.key, key::ssl_client_key_file.name));
-        let for_clients = self.server_certificates().into_iter();
-        let for_clients = for_clients.map(|it| (it.key, key::ssl_server_key_file.name));
-        let ring = (self.ring_tls()).map(|it| (it.key, key::director_ring_tls_key.name));
-        let http = self.http_tls().map(|it| (it.key, key::http_tls_key.name));
-        let all = for_backends.chain(for_clients).chain(ring).chain(http);
-        all.collect()
+        let for_ring = self
+            .ring_tls()
+            .map(|RingTls { cert, key, .. }| Certificate { cert, key });
+        let kinds = [
+            (
+                Vec::from_iter(for_backends),
+                key::ssl_client_cert_file.name,
+                key::ssl_client_key_file.name,
+            ),
+            (
+                self.server_certificates(),
+                key::ssl_server_cert_file.name,
+                key::ssl_server_key_file.name,
+            ),
+            (
+                Vec::from_iter(for_ring),
+                key::director_ring_tls_cert.name,
+                key::director_ring_tls_key.name,
+            ),
+            (
+                Vec::from_iter(self.http_tls()),
+                key::http_tls_cert.name,
+                key::http_tls_key.name,
+            ),
+        ];
+        let mut files = NamedFiles::new();
+        for (pairs, of_cert, of_key) in kinds {
+            for Certificate { cert, key } in pairs {
+                let setting = if key == cert { of_cert } else { of_key };
+                files.insert(key, setting);
+            }
+        }
+        files
     }
 
     /// The [`Config::password_files`], and those with private keys, tokens or headers for an auth server.

@@ -1,5 +1,6 @@
 //! Changes of backends, and their output.
 
+use super::logins::warn_of_finding;
 use crate::operator::connection::backends::{Target, UNKNOWN, backends_to_add};
 use crate::operator::connection::client::Client;
 use crate::operator::connection::source::AdminOptions;
@@ -83,7 +84,13 @@ impl Changes {
             let change = change.clone();
             client.run(&ChangeBackend { backend, change })
         });
-        Changes::of(backends, &change, replies)
+        let changes = Changes::of(backends, &change, replies)?;
+        let sets_weight = matches!(change, BackendChange::Add { .. } | BackendChange::Weight(_));
+        // The verdict asks all proxies, which would slow down a script.
+        if sets_weight && !changes.changed.is_empty() && is_for_people() {
+            warn_of_finding(client, "hash_ring_held");
+        }
+        Ok(changes)
     }
 
     /// Takes the reply for each backend, and prints the rejections as they come.

@@ -9,6 +9,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 
 use super::changes::{Changes, judge};
+use super::logins::warn_of_finding;
 use super::pace::PlannedMoves;
 use super::plan_command;
 use crate::operator::connection::backends::Target;
@@ -18,7 +19,6 @@ use crate::operator::display::output::{self, Table, cell};
 use crate::operator::display::sessions;
 use crate::operator::failure::{Code, Failure, Outcome};
 use crate::operator::options::args::DrainArgs;
-use crate::operator::tier::verdict;
 use crate::operator::{Done, connect};
 use homing_api::documents::Drain;
 use homing_api::operator::backends::BackendChange;
@@ -201,7 +201,7 @@ fn wait(mut client: Client, common: &AdminOptions, targets: &[BackendId]) -> Don
             bar.set_message(states.join(", "));
         }
         if !has_warned && found.iter().any(|drain| drain.is_held()) {
-            has_warned = warn_of_held_users(&mut client);
+            has_warned = warn_of_finding(&mut client, "drain_held");
         }
         let is_over = found.iter().all(|drain| drain.is_done());
         if !is_over && found.len() == targets.len() {
@@ -238,18 +238,6 @@ fn wait(mut client: Client, common: &AdminOptions, targets: &[BackendId]) -> Don
         show(common, &rows, proxies.as_deref())?;
         return Ok(outcome);
     }
-}
-
-/// Says why users stay, for how long, and what ends the wait. Returns false if the status does not say that yet.
-fn warn_of_held_users(client: &mut Client) -> bool {
-    let findings = verdict::ask(client).map_or_else(Vec::new, |verdict| verdict.findings);
-    let mut held = findings
-        .iter()
-        .filter(|it| it.code == "drain_held")
-        .peekable();
-    let is_known = held.peek().is_some();
-    held.for_each(|finding| eprintln!("homing: {}", output::safe(&finding.text)));
-    is_known
 }
 
 /// A progress bar for people; nothing when standard error goes to a file.

@@ -41,6 +41,15 @@ pub(crate) fn warn_of_hidden_faults(verdict: Option<&Verdict>) {
     }
 }
 
+/// Prints the findings with this code on standard error. Returns false if the verdict has none.
+pub(super) fn warn_of_finding(client: &mut Client, code: &str) -> bool {
+    let findings = verdict::ask(client).map_or_else(Vec::new, |verdict| verdict.findings);
+    let mut found = findings.iter().filter(|it| it.code == code).peekable();
+    let is_known = found.peek().is_some();
+    found.for_each(|finding| eprintln!("homing: {}", output::safe(&finding.text)));
+    is_known
+}
+
 /// All findings of the verdict, for a command that has a result of its own.
 pub(crate) fn warnings(client: &mut Client) -> Vec<String> {
     let Some(verdict) = verdict::ask(client) else {

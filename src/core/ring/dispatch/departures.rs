@@ -11,6 +11,7 @@ use crate::ring::moves::UserMoves;
 use crate::ring::moves::departures::{Decided, Verdict};
 use crate::ring::moves::leaving::{hashed_backend, still_on};
 use crate::ring::tier::questions::Plan;
+use crate::ring::tier::takes_users;
 use crate::{UserHash, UserKey};
 use homing_wire::ring::{Closure, Command, MayLeave};
 
@@ -42,7 +43,13 @@ impl Ring {
         let now = self.tier.now().mono;
         let known = self.moves.departures().held_users(now);
         // Where known users stay too, they are the ones to name.
-        let all = self.evidence.held_new_users(now).chain(known);
+        let new = self.evidence.held_new_users(now);
+        // New users are served at a disabled backend that answers.
+        let is_waiting = |held: &HeldUsers| {
+            !self.evidence.answers(held.backend, &self.tier)
+                || self.tier.drains().is_active(held.backend)
+        };
+        let all = new.filter(is_waiting).chain(known);
         let held = BTreeMap::from_iter(all.map(|held| (held.backend, held)));
         let wanted = held.into_values().filter_map(|held| {
             let is_down = self.backends().find(held.backend)?.down;
@@ -54,8 +61,11 @@ impl Ring {
     /// See [`crate::ring::RingView::held_hash_ring`].
     pub(in crate::ring) fn held_hash_ring(&self) -> Option<HeldUsers> {
         let is_held = !self.tier.snapshot().earlier_rings.is_empty();
-        let mut held = self.evidence.held_new_users(self.tier.now().mono);
-        held.next().filter(|_| is_held)
+        let held = self.evidence.held_new_users(self.tier.now().mono);
+        // One that should get no users is the first to name.
+        let takes_users =
+            |it: &HeldUsers| self.backends().find(it.backend).is_some_and(takes_users);
+        held.filter(|_| is_held).min_by_key(takes_users)
     }
 
     /// Handles a received MAY-LEAVE line.

@@ -321,7 +321,7 @@ impl Evidence {
     }
 
     /// A backend without a health check answers as long as it is up.
-    fn answers(&self, backend: BackendId, tier: &TierState) -> bool {
+    pub fn answers(&self, backend: BackendId, tier: &TierState) -> bool {
         match self.signs.get(&backend) {
             Some(sign) => sign.is_answer(),
             None => tier.backends().find(backend).is_some_and(|it| !it.down),
