@@ -112,10 +112,11 @@ test-optimised: ## some tests of whole processes, with the optimised build
 	$(PACKAGE_BUILD)
 	$(NEXTEST) --config "$(RELEASE_RUNNER)" -E '($(OPTIMISED)) - ($(WAITING))'
 
+# Some sites: make package-test ONLY="bookworm start"
 package-test: deb rpm ## the deb on fresh Debians under a real systemd, and the rpm unpacked
 	sh tests/setup.sh
 	/var/cache/homing/cyclonedx/bin/python tests/lab/packages/sbom.py target/packages/homing_*.deb
-	sh tests/lab/packages/run.sh target/packages/homing_*.deb
+	sh tests/lab/packages/run.sh target/packages/homing_*.deb "$(ONLY)"
 	sh tests/lab/packages/rpm.sh target/packages/homing-*.rpm
 
 deny: ## licences, duplicate versions and sources of the dependencies
