@@ -108,9 +108,10 @@ test-interop: ## the tests with Dovecot 2.3 and 2.4, Postfix, clients and the br
 test-driver: ## the relay's tests again, by epoll
 	tests/without_io_uring.py $(NEXTEST) -E '($(BY_DRIVER)) - ($(WAITING))'
 
+# Some of them: make test-optimised ONLY='fatal_alerts|orderly_close'
 test-optimised: ## some tests of whole processes, with the optimised build
 	$(PACKAGE_BUILD)
-	$(NEXTEST) --config "$(RELEASE_RUNNER)" -E '($(OPTIMISED)) - ($(WAITING))'
+	$(NEXTEST) --config "$(RELEASE_RUNNER)" -E '($(OPTIMISED)) & test(/$(or $(ONLY),.)/) - ($(WAITING))'
 
 # Some sites: make package-test ONLY="bookworm start"
 package-test: deb rpm ## the deb on fresh Debians under a real systemd, and the rpm unpacked

@@ -61,6 +61,8 @@ fn proxies_that_directors_separate_test_a_backend_with_different_accounts() {
     let mut tier = Tier::builder()
         .proxies(4)
         .imap_backends(1)
+        // If the two meet before the directors start, each would wait for the other's lease to run out.
+        .set("director_fencing", "false")
         .without_proxies();
     tier.proxies = [0, 2].map(|number| tier.settings(number).start()).into();
     let auth = tier.path("dovecot-auth");
