@@ -7,6 +7,7 @@ use crate::process::rig::stage::{Stage, lone, lone_site};
 use homing_kit::imap_backend::{Backend, OFFER};
 use homing_kit::networks::Network;
 use homing_kit::standalone::client::Client;
+use homing_kit::standalone::wait_until;
 
 #[test]
 fn a_user_has_a_limit_of_sessions_from_each_address() {
@@ -37,10 +38,10 @@ fn a_user_has_a_limit_of_sessions_from_each_address() {
     for _ in 0..3 {
         readers.push(log_in(3, "ann").0);
     }
-    // One that ends makes room.
+    assert!(refused.ask("b LOGIN bob secret").starts_with("b OK"));
+    // One that ends makes room, once its backend has closed it too.
     drop(readers.remove(0));
-    stage.homing.wait_said("): Disconnected by client (");
-    assert!(refused.ask("b LOGIN ann secret").starts_with("b OK"));
+    wait_until("room", || log_in(1, "ann").1.starts_with("a OK"));
 }
 
 #[test]
