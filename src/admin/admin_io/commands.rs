@@ -194,7 +194,7 @@ impl AdminIo {
         let checks = daemon.health.rows();
         let logins = daemon.mail.counts.times();
         let commands = daemon.ring_history.lock().last_commands();
-        Response::Health(rows::health(&checks, &logins, &commands))
+        Response::Health(rows::health(&checks, &logins, &commands, clock::mono()))
     }
 
     /// Sends a message about a known backend to the health thread.

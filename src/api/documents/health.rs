@@ -91,6 +91,7 @@ pub(crate) mod tests {
             order: None,
             ordered_by: None,
             ordered_at: None,
+            probe_age_us: None,
         }
     }
 

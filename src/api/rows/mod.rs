@@ -15,7 +15,7 @@ use homing_core::snapshot::{BackendView, Snapshot};
 use homing_core::stats::{Counted, LoginTimes};
 use homing_core::times::Took;
 use homing_core::users::Entry;
-use homing_core::{BackendSlot, DelayReason, UserHash, UserKey};
+use homing_core::{BackendSlot, DelayReason, Mono, UserHash, UserKey};
 use homing_wire::admin::histograms::{Counts, HistogramRow};
 use homing_wire::admin::{
     ANOTHER_PROXY, DirectorRow, DrainRow, FAILED, Fact, FailureRow, HealthRow, Host, LookupRow,
@@ -167,6 +167,7 @@ pub fn health(
     rows: &[homing_core::health::Row],
     logins: &BTreeMap<BackendId, Took>,
     commands: &LastCommands,
+    now: Mono,
 ) -> Vec<HealthRow> {
     let row = |row: &homing_core::health::Row| {
         let command = commands.of(row.backend);
@@ -193,6 +194,7 @@ pub fn health(
             order: command.map(|last| last.entry.command.encode().to_owned()),
             ordered_by: command.map(LastCommand::sender),
             ordered_at: command.map(|last| last.at.0),
+            probe_age_us: row.probed.map(|began| now.since(began) / 1000),
         }
     };
     rows.iter().map(row).collect()

@@ -32,6 +32,8 @@ pub struct Row {
     pub is_unusable: bool,
     /// How long probes take; `None`: there was none.
     pub took: Option<Took>,
+    /// When the last probe began that has a result.
+    pub probed: Option<Mono>,
     /// The last probe has failed, or too many of the last ones have.
     pub is_failing: bool,
     /// The last failure came after an accepted login.
@@ -86,6 +88,7 @@ impl Health {
                 error: watch.and_then(|watch| watch.error.clone()),
                 is_unusable: false,
                 took: watch.and_then(|watch| watch.times.took()),
+                probed: watch.and_then(|watch| watch.probed),
                 is_failing: watch.is_some_and(|watch| watch.in_trouble().is_some()),
                 fails_after_login: watch
                     .is_some_and(|watch| watch.last_failure == FailureKind::AfterLogin),

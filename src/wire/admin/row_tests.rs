@@ -186,15 +186,15 @@ proptest! {
         backend: BackendId,
         texts in prop::array::uniform9(any::<String>()),
         numbers: (u64, u32, u32, u32, u32, u32, u64),
-        times: [Option<u64>; 4],
+        times: [Option<u64>; 5],
     ) {
         let [tag, check, state, decision, reason, set_by, error, order, ordered_by] = texts;
         let [error, order, ordered_by] = [error, order, ordered_by].map(|it| Some(it).filter(|it| !it.is_empty()));
-        let [took_us, took_p99_us, login_us, login_p99_us] = times;
+        let [took_us, took_p99_us, login_us, login_p99_us, probe_age_us] = times;
         let (since, votes_failed, votes_good, quorum, current_weight, full_weight, ordered_at) = numbers;
         let row = HealthRow {
             backend, tag, check, state, since, votes_failed, votes_good, quorum, decision, reason, set_by, current_weight, full_weight, error,
-            took_us, took_p99_us, login_us, login_p99_us, order, ordered_by,
+            took_us, took_p99_us, login_us, login_p99_us, order, ordered_by, probe_age_us,
             ordered_at: Some(ordered_at).filter(|it| *it > 0),
         };
         prop_assert_eq!(HealthRow::read(&written(|out| row.write(out))), Ok(row));

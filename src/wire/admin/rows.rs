@@ -158,11 +158,13 @@ pub struct HealthRow {
     pub ordered_by: Option<String>,
     /// When an operator last sent a command for the backend.
     pub ordered_at: Option<u64>,
+    /// How long ago the last probe began that has a result, in microseconds; null: there was none.
+    pub probe_age_us: Option<u64>,
 }
 
 row_codec!(HealthRow, "HOMING-HEALTH":
     backend, tag, check, state, since, votes_failed, votes_good, quorum, decision, reason, set_by, current_weight, full_weight, error;
-    took_us, took_p99_us, login_us, login_p99_us, order, ordered_by, ordered_at = ZeroIsNone);
+    took_us, took_p99_us, login_us, login_p99_us, order, ordered_by, ordered_at = ZeroIsNone, probe_age_us);
 
 /// A row of HOMING-MAIL-SESSIONS: a session of Homing's own proxy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

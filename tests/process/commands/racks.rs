@@ -1,5 +1,8 @@
 //! Commands for a range of backends, and the pace of their moves.
 
+use std::thread;
+use std::time::Duration;
+
 use crate::process::rig::lmtp_backend::{connect, deliver, envelope, lmtp_ring};
 use homing_kit::imap_backend::{Backend, OFFER};
 use homing_kit::standalone::wait_until;
@@ -282,4 +285,25 @@ fn the_wait_for_a_rack_ends_only_when_its_own_checks_pass() {
         75,
         "has no check to wait for",
     );
+}
+
+#[test]
+fn a_probe_that_began_before_the_wait_does_not_end_it() {
+    let tier = Tier::builder()
+        .imap_backends(1)
+        .append(&format!(
+            "[[health_check]]\nprotocol = 'imap'\nport = {IMAP_BACKEND_PORT}\ninterval = '3 s'\n"
+        ))
+        .start();
+    let wait = |limit| ["backend", "health", "--wait", "--timeout", limit];
+    tier.expect(&wait("60"), 0, &tier.backend(0));
+    let backend = &tier.backends[0];
+    let greetings = backend.hold_greetings();
+    wait_until("a probe has begun", || backend.ungreeted() > 0);
+    backend.close_port();
+    thread::scope(|scope| {
+        scope.spawn(|| tier.expect(&wait("4"), 75, "has not passed check"));
+        thread::sleep(Duration::from_secs(1));
+        drop(greetings);
+    });
 }

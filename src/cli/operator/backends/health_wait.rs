@@ -13,13 +13,11 @@ const PAUSE: Duration = Duration::from_millis(250);
 /// The checks of a backend are listed this long after its addition or the proxy's start, at the latest.
 const LISTED_WITHIN: Duration = Duration::from_secs(2);
 
-/// Whether the check is up, and has passed a probe since the `first` list. Before that its backend may have rebooted.
-/// A row has no time of its last probe, but no two take the same microseconds for long.
-fn passes(row: &HealthRow, first: &[HealthRow]) -> bool {
-    let is_same = |old: &HealthRow| {
-        (old.backend, &old.check, old.took_us) == (row.backend, &row.check, row.took_us)
-    };
-    row.state == "up" && row.error.is_none() && !first.iter().any(is_same)
+/// Whether the check is up, and has passed a probe that began within `waited`. The backend may have rebooted since
+/// an earlier one.
+fn passes(row: &HealthRow, waited: Duration) -> bool {
+    let age = row.probe_age_us.map(Duration::from_micros);
+    row.state == "up" && row.error.is_none() && age.is_some_and(|age| age < waited)
 }
 
 /// The checks of `backends`, and why the wait for them has failed, if it has.
@@ -28,10 +26,9 @@ pub(super) fn wait(
     backends: &[BackendId],
     limit: Duration,
 ) -> Result<(Vec<HealthRow>, Option<Failure>), Failure> {
-    let deadline = clock::mono().after(clock::nanos(limit));
-    let listed_by = clock::mono().after(clock::nanos(limit.min(LISTED_WITHIN)));
-    let first: Vec<HealthRow> = client.rows(&Command::HealthList)?;
+    let began = clock::mono();
     loop {
+        let waited = clock::mono().duration_since(began);
         let mut rows: Vec<HealthRow> = client.rows(&Command::HealthList)?;
         rows.retain(|row| backends.contains(&row.backend));
         let is_checked = |id: &&BackendId| {
@@ -39,13 +36,13 @@ pub(super) fn wait(
             own.any(|row| !row.check.is_empty())
         };
         let failure = if let Some(backend) = backends.iter().find(|id| !is_checked(id)) {
-            if clock::mono() < listed_by {
+            if waited < limit.min(LISTED_WITHIN) {
                 sleep(PAUSE);
                 continue;
             }
             format!("backend {backend} has no check to wait for: add a [[health_check]] table")
-        } else if let Some(row) = rows.iter().find(|row| !passes(row, &first)) {
-            if clock::mono() < deadline {
+        } else if let Some(row) = rows.iter().find(|row| !passes(row, waited)) {
+            if waited < limit {
                 sleep(PAUSE);
                 continue;
             }
