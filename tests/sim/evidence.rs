@@ -469,7 +469,8 @@ fn users_whom_a_lost_proxy_has_not_announced_keep_their_backends_through_changes
 
 #[test]
 fn an_operator_moves_a_user_whom_a_lost_proxy_has_not_announced_only_after_a_kick() {
-    for (delay, has_doveadm) in [(14, false), (14, true), (60, false)] {
+    // At once no roll call has missed the proxy.
+    for (delay, has_doveadm) in [(0, false), (0, true), (14, false), (14, true), (60, false)] {
         let mut world = world(3, 1, false, |_| {});
         world.processes.has_doveadm = has_doveadm;
         let mut scene = Scene::new(&mut world, false);
@@ -477,7 +478,7 @@ fn an_operator_moves_a_user_whom_a_lost_proxy_has_not_announced_only_after_a_kic
         scene.site.world.stop(2, true);
         scene.site.wait(delay * SECOND);
         if has_doveadm {
-            scene.assert_moves_within(20 * SECOND);
+            scene.assert_moves_within((34 - delay) * SECOND);
         } else {
             assert_eq!(doubt(scene.try_move()), Doubt::LostProxy);
         }

@@ -397,7 +397,7 @@ fn reason(row: &LookupRow, computed: Option<BackendId>, backends: &[Host]) -> &'
     let current = row.current.map(|it| it.0);
     if computed != row.hashed {
         return "the hash ring of the backend list gives another backend than the proxy says: \
-                the list has just changed, or the proxy still places users as before the loss of a proxy";
+                the list has just changed, or the proxy places users in another way, as after the loss of a proxy";
     }
     let is_active =
         |it: &Host| Some(it.id) == row.hashed && it.role == Some(PairRole::ActiveStandby);

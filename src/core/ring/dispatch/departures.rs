@@ -42,13 +42,13 @@ impl Ring {
     pub(in crate::ring) fn held_users(&self) -> Vec<(HeldUsers, bool)> {
         let now = self.tier.now().mono;
         let known = self.moves.departures().held_users(now);
-        // Where known users stay too, they are the ones to name.
         let new = self.evidence.held_new_users(now);
         // New users are served at a disabled backend that answers.
         let is_waiting = |held: &HeldUsers| {
             !self.evidence.answers(held.backend, &self.tier)
                 || self.tier.drains().is_active(held.backend)
         };
+        // Where known users stay too, they are the ones to name.
         let all = new.filter(is_waiting).chain(known);
         let held = BTreeMap::from_iter(all.map(|held| (held.backend, held)));
         let wanted = held.into_values().filter_map(|held| {

@@ -55,7 +55,7 @@ impl Ring {
         })
     }
 
-    /// Gives an unknown user an entry where a lost or missing proxy may have placed her, so that she leaves that backend
+    /// Gives an unknown user an entry where another proxy may have placed her, so that she leaves that backend
     /// only on evidence. Returns true if that must wait.
     pub(super) fn awaits_entry<T: Table>(
         &mut self,

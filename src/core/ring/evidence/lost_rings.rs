@@ -10,8 +10,7 @@ use crate::ring::driver::{BackendConnections, Table};
 use crate::ring::records::RecordKeeper;
 use crate::ring::tier::{TierState, takes_users};
 use crate::ring::timers::Timer;
-use crate::users::{Decision, shard_of};
-use crate::{Mono, UserHash, UserKey, Via};
+use crate::{Mono, UserHash, UserKey};
 use homing_wire::identity::BackendId;
 
 /// The pause between two looks for a backend's `who` is half the age of the record, within these limits.
@@ -144,15 +143,7 @@ pub(crate) fn enter<T: Table>(
     if snapshot.place(key) != Some(slot) || tier.peek(key, table).is_some() {
         return true;
     }
-    let (now, room) = (tier.now().wall, table.room());
-    let entered = table.with(shard_of(hash), |shard| {
-        let login = shard.login(Via::Proxy, key, now, &snapshot, || room);
-        // The announcement below takes the place of the note.
-        shard.take_note(key);
-        let entry = shard.peek(key, now, &snapshot).copied();
-        entry.filter(|_| matches!(login.decision, Decision::Go(_)))
-    });
-    entered.inspect(|it| tier.announce_user(it, None)).is_some()
+    tier.place_and_announce(key, table)
 }
 
 /// A forced flush forgets unknown users too. An older neighbour places by the present hash ring, and all must place alike.

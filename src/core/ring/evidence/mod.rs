@@ -113,11 +113,12 @@ impl Evidence {
         })
     }
 
-    /// The backend at which a user without an entry may have a process, by a proxy that is lost or missing.
+    /// The backend at which a user without an entry may have a process. Another proxy may be cut off before any roll
+    /// call shows that, or its news of her may be under way.
     pub fn backend_in_doubt(&self, key: UserKey, tier: &TierState) -> Option<BackendId> {
         let backend = tier.address_of(tier.snapshot().place(key)?)?;
         let is_open = self.lost_rings.open_since(backend).is_some();
-        let is_in_doubt = is_open || self.serving.has_missing_proxy();
+        let is_in_doubt = is_open || Serving::others_serve(tier);
         (is_in_doubt && is_required(backend, tier)).then_some(backend)
     }
 

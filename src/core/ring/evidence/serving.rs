@@ -30,8 +30,6 @@ pub(crate) struct Serving {
     /// The weights that all proxies with a record have last had, or those of the state file. A proxy that is missing
     /// still places by these.
     shared_weights: Option<Weights>,
-    /// The last roll call has not passed some proxy with a record.
-    has_missing_proxy: bool,
 }
 
 fn key(proxy: MemberId) -> Vec<u8> {
@@ -54,9 +52,9 @@ impl Serving {
         self.is_announced
     }
 
-    /// Whether a proxy that may have connections is out of reach, and does not count as lost yet.
-    pub(super) fn has_missing_proxy(&self) -> bool {
-        self.has_missing_proxy
+    /// Whether another proxy may have connections.
+    pub(super) fn others_serve(tier: &TierState) -> bool {
+        serving_proxies(tier).any(|proxy| proxy != tier.mesh.me())
     }
 
     /// The process before this one has handed over its sessions. Or, with `false`, the lease has expired.
@@ -147,11 +145,9 @@ impl Serving {
             proxy == me || entries.any(|entry| processes.contains(&entry.proxy))
         };
         self.lose_all_but(is_listed, records, tier);
-        let present = outcome.present();
-        let is_present = |proxy| present.contains(&fingerprint(proxy));
-        self.has_missing_proxy = !serving_proxies(tier).all(is_present);
         if !outcome.call.flags.backends_differ {
-            self.share_weights(is_present, tier);
+            let present = outcome.present();
+            self.share_weights(|proxy| present.contains(&fingerprint(proxy)), tier);
         }
     }
 

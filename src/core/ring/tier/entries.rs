@@ -4,8 +4,8 @@ use super::TierState;
 use crate::ring::driver::Table;
 use crate::ring::mesh::News;
 use crate::snapshot::Snapshot;
-use crate::users::{Entry, SHARDS, Shard, UpdateResult, shard_of};
-use crate::{BackendSlot, UserHash, UserKey, Wall};
+use crate::users::{Decision, Entry, SHARDS, Shard, UpdateResult, shard_of};
+use crate::{BackendSlot, UserHash, UserKey, Via, Wall};
 use homing_wire::ring::{Broadcast, Command, Hash, MemberId};
 
 /// Most users that are announced at once after a stall because the ring did not know them: half a megabyte. The rest
@@ -112,6 +112,22 @@ impl TierState {
         self.deciders
             .get(usize::from(number).checked_sub(1)?)
             .copied()
+    }
+
+    /// Does for a user what her login at another proxy would do, and announces her backend even if that is no news.
+    /// Returns false if the login would wait or fail.
+    pub fn place_and_announce<T: Table>(&mut self, key: UserKey, table: &mut T) -> bool {
+        let snapshot = self.fresh(table);
+        let (now, room) = (self.now().wall, table.room());
+        let placed = table.with(shard_of(key.hash), |shard| {
+            // The proxy that has her session notes whether that can be seen.
+            let login = shard.login(Via::Proxy, key, now, &snapshot, || room);
+            // The announcement takes the place of the note.
+            shard.take_note(key);
+            let entry = shard.peek(key, now, &snapshot).copied();
+            entry.filter(|_| matches!(login.decision, Decision::Go(_)))
+        });
+        placed.inspect(|it| self.announce_user(it, None)).is_some()
     }
 
     /// Tells all proxies but one where a user lives.

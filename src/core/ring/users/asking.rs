@@ -6,8 +6,8 @@
 use super::{AHEAD, UserLines, peeks};
 use crate::ring::driver::{Output, Table};
 use crate::ring::tier::TierState;
-use crate::users::{Announce, Decision, Entry, shard_of};
-use crate::{UserHash, UserKey, Via};
+use crate::users::{Announce, Entry, shard_of};
+use crate::{UserHash, UserKey};
 use homing_wire::ring::Hash;
 
 impl UserLines {
@@ -69,21 +69,8 @@ impl UserLines {
             tag,
             hash: UserHash(hash.get()),
         };
-        let snapshot = tier.fresh(table);
-        let now = tier.now().wall;
-        let room = table.room();
-        let placed = table.with(shard_of(key.hash), |shard| {
-            // Its session is at the other proxy, which notes whether that can be seen.
-            let login = shard.login(Via::Proxy, key, now, &snapshot, || room);
-            // The answer below takes the place of the note.
-            shard.take_note(key);
-            let entry = shard.peek(key, now, &snapshot).copied();
-            entry.filter(|_| matches!(login.decision, Decision::Go(_)))
-        });
-        match placed {
-            // Even if nothing is new to others: the proxy that asks does not know it.
-            Some(entry) => tier.announce_user(&entry, None),
-            None => self.noted(key, tier, table),
+        if !tier.place_and_announce(key, table) {
+            self.noted(key, tier, table);
         }
     }
 }
