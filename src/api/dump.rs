@@ -361,6 +361,11 @@ impl Step {
         }
     }
 
+    /// The backend, if the step removes it.
+    pub fn removed(&self) -> Option<BackendId> {
+        matches!(self, Step::Remove(_)).then(|| self.backend())
+    }
+
     /// What to say to the proxy; `None`: there is nothing that would help.
     pub fn command(&self) -> Option<Command> {
         Some(match self {

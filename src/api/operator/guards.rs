@@ -2,6 +2,8 @@
 //!
 //! Each function returns the refusal, or `None` if the change may go on.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::Operation;
 use super::conversation::Conversation;
 use super::drain::users_of;
@@ -10,7 +12,7 @@ use crate::Response;
 use crate::in_service::takes_users;
 use crate::names::WrittenName;
 use crate::probe::{ProbeBackend, ProbedPort};
-use homing_wire::admin::Command;
+use homing_wire::admin::{Command, Host};
 use homing_wire::identity::BackendId;
 use homing_wire::words::counted;
 
@@ -76,18 +78,21 @@ pub(super) async fn probe_returning<C: Conversation>(
     }))
 }
 
-/// Disables a backend and moves its users. A removal forgets them, so they could log in elsewhere beside old sessions.
-///
 /// A side of a pair is left alone: disabling it would be a failover.
+fn needs_vacating(row: &Host) -> bool {
+    row.role.is_none() && (takes_users(row) || row.users > 0)
+}
+
+/// Disables a backend and moves its users. A removal forgets them, so they could log in elsewhere beside old sessions.
 pub(super) async fn vacate<C: Conversation>(
     proxy: &mut C,
     backend: BackendId,
 ) -> Result<Option<Response>, C::Fault> {
     let listed = proxy.hosts().await?;
-    let is_in_use = listed
+    if !listed
         .iter()
-        .any(|row| row.id == backend && row.role.is_none() && (takes_users(row) || row.users > 0));
-    if !is_in_use {
+        .any(|row| row.id == backend && needs_vacating(row))
+    {
         return Ok(None);
     }
     let reply = proxy.ask(&Command::HostDown(backend)).await?;
@@ -110,4 +115,25 @@ pub(super) async fn vacate<C: Conversation>(
     Ok(Some(Response::Text(format!(
         "disabled, but not removed: {obstacle}. Repeat the removal when it has no users"
     ))))
+}
+
+/// As [`vacate`], with the refusal of each backend. All are disabled first, so that no user moves twice.
+pub(super) async fn vacate_all<C: Conversation>(
+    proxy: &mut C,
+    backends: &BTreeSet<BackendId>,
+) -> Result<BTreeMap<BackendId, Response>, C::Fault> {
+    let in_use = |mut listed: Vec<Host>| {
+        listed.retain(|row| backends.contains(&row.id) && needs_vacating(row));
+        listed.into_iter().map(|row| row.id)
+    };
+    let downs = Vec::from_iter(in_use(proxy.hosts().await?).map(Command::HostDown));
+    for batch in downs.chunks(proxy.batch_size(C::MAX_BATCH)?) {
+        // A backend that stays up is tried again below.
+        proxy.ask_batch(batch).await?;
+    }
+    let mut refusals = BTreeMap::new();
+    for backend in in_use(proxy.hosts().await?) {
+        refusals.extend(vacate(proxy, backend).await?.map(|it| (backend, it)));
+    }
+    Ok(refusals)
 }

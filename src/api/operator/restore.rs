@@ -1,17 +1,20 @@
 //! The backends as a dump, and back.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::Operation;
 use super::backends::{unsaved_cause, unsaved_warning};
 use super::conversation::Conversation;
+use super::{Operation, guards};
 use crate::Response;
 use crate::dump::{Dump, Step, independent, with_operators_weights};
 use crate::http::{Arguments, Document, Problem};
 use crate::requests::ApiError;
 use homing_wire::admin::{Command, HealthRow, Host, RemovedHost, Reply};
 use homing_wire::dns_name::DnsName;
+use homing_wire::identity::BackendId;
 
 /// One difference between a dump and a proxy.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -124,15 +127,21 @@ async fn carry_out<C: Conversation>(
     Ok(responses)
 }
 
-impl Operation for RestoreBackends {
-    /// The steps, and how many backends stay that the dump does not have.
-    type Reply = (Vec<RestoredStep>, usize);
-
-    async fn run<C: Conversation>(&self, proxy: &mut C) -> Result<Self::Reply, C::Fault> {
-        let now = hosts(proxy).await?;
-        let all = self.dump.steps(&now, self.remove_others);
+impl RestoreBackends {
+    /// Takes these steps in batches. A backend with a refusal gets that as its response, and no command.
+    async fn take<C: Conversation>(
+        &self,
+        proxy: &mut C,
+        all: &[Step],
+        before: &[Host],
+        refusals: &BTreeMap<BackendId, Response>,
+    ) -> Result<Vec<RestoredStep>, C::Fault> {
         let most = proxy.batch_size(C::MAX_BATCH)?;
-        let command = |step: &Step| step.command().filter(|_| !self.dry_run);
+        let refusal = |step: &Step| refusals.get(&step.backend());
+        let command = |step: &Step| {
+            step.command()
+                .filter(|_| !self.dry_run && refusal(step).is_none())
+        };
         let mut steps = Vec::new();
         while steps.len() < all.len() {
             let left = &all[steps.len()..];
@@ -145,9 +154,9 @@ impl Operation for RestoreBackends {
                     (Step::Remove(_), Some(Response::Status(Reply::NotFound))) => {
                         Some(Response::OK)
                     }
-                    (_, response) => response,
+                    (_, response) => response.or_else(|| refusal(step).cloned()),
                 };
-                let before = now.iter().find(|backend| backend.id == step.backend());
+                let before = before.iter().find(|backend| backend.id == step.backend());
                 let restored = RestoredStep {
                     step: step.clone(),
                     name: before.and_then(|backend| backend.name.clone()),
@@ -157,6 +166,28 @@ impl Operation for RestoreBackends {
                 steps.push(restored);
             }
         }
+        Ok(steps)
+    }
+}
+
+impl Operation for RestoreBackends {
+    /// The steps, and how many backends stay that the dump does not have.
+    type Reply = (Vec<RestoredStep>, usize);
+
+    async fn run<C: Conversation>(&self, proxy: &mut C) -> Result<Self::Reply, C::Fault> {
+        let now = hosts(proxy).await?;
+        let all = self.dump.steps(&now, self.remove_others);
+        // The users of removed backends may need the added ones.
+        let first_removal = all.iter().position(|step| step.removed().is_some());
+        let (early, late) = all.split_at(first_removal.unwrap_or(all.len()));
+        let mut steps = self.take(proxy, early, &now, &BTreeMap::new()).await?;
+        let removed = BTreeSet::from_iter(late.iter().filter_map(Step::removed));
+        let refusals = if self.dry_run || removed.is_empty() || !proxy.features()?.guards_backends {
+            BTreeMap::new()
+        } else {
+            guards::vacate_all(proxy, &removed).await?
+        };
+        steps.extend(self.take(proxy, late, &now, &refusals).await?);
         if steps.iter().any(|step| step.response.is_some())
             && let Some(cause) = unsaved_cause(proxy).await
         {

@@ -24,6 +24,27 @@ fn is_at(tier: &Tier<()>, backend: &str) -> bool {
 }
 
 #[test]
+fn a_restore_removes_a_backend_only_after_it_has_closed() {
+    let (tier, _client, stuck) = start_session();
+    let (old, new) = (backend_of(&stuck), other_backend(&tier, &stuck));
+    let dump = tier.path("dump.toml");
+    fs::write(
+        &dump,
+        format!("format = 1\nbackends = []\nremoved = ['{old}']\n"),
+    )
+    .unwrap();
+    let restore = ["restore", dump.to_str().unwrap()];
+    tier.expect(&restore, TEMPORARY, "disabled, but not removed");
+    assert!(is_at(&tier, &old));
+
+    drop(stuck);
+    wait_until("the backend is removed", || tier.run(0, &restore).0 == 0);
+    // A removal alone would have forgotten her.
+    assert!(is_at(&tier, &new));
+    tier.expect(&restore, 0, "nothing to do");
+}
+
+#[test]
 fn a_user_stays_until_her_backend_closes_and_is_disconnected_once() {
     let (tier, _client, mut stuck) = start_session_with(|builder| builder.proxies(3));
     let (old, new) = (backend_of(&stuck), other_backend(&tier, &stuck));
