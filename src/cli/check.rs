@@ -87,7 +87,9 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
         Ok(who) => who,
         Err(error) => return refuse(&[Problem::of_file(file, String::new(), error.to_string())]),
     };
-    if privileges::is_root() && who.is_none() && !args.dovecot_service {
+    // With mail clients that is a fault, which has its own remedy.
+    let has_mail_clients = settings.listeners.iter().any(|it| it.kind.is_proxied());
+    if privileges::is_root() && who.is_none() && !args.dovecot_service && !has_mail_clients {
         warn(AS_ROOT);
     }
     if let Some(user) = faults::other_user(&settings).filter(|_| who.is_none()) {
