@@ -16,8 +16,8 @@ MAX_RETURNING = 15_000
 # Users for each held session. A generator has descriptors for that at the full size.
 USERS_PER_SESSION = 1_300
 MAX_LOGIN_SECONDS = 5
-# A move waits this long for a frozen backend to close an old session.
-CLOSE_SECONDS = 5
+# Users with a session at a frozen backend wait for a fence command. The mock is as silent as a host that is off.
+FENCE_COMMAND = 'health_fence_command = "/bin/true"'
 HOMING, DOVECOT, HAPROXY = "Homing", "Dovecot 2.3", "HAProxy"
 
 
@@ -43,7 +43,7 @@ class Failover:
 
     def start(self, site: Site) -> Tier | DovecotDirector | Haproxy:
         if self.proxy == HOMING:
-            return Tier(site, recovery_rig.addresses(3))
+            return Tier(site, recovery_rig.addresses(3), FENCE_COMMAND if self.is_frozen else "")
         return DovecotDirector(site) if self.proxy == DOVECOT else Haproxy(site)
 
     def run(self, programs: Programs) -> Row:
@@ -84,8 +84,8 @@ class Failover:
         if self.proxy == HAPROXY:
             row.expect(conflicts > 0, "the mock backends notice users on two backends")
         if self.proxy == HOMING:
-            limit = MAX_LOGIN_SECONDS + (CLOSE_SECONDS if self.is_frozen else 0)
-            row.expect(p99 <= limit or bool(programs.beside), f"99 % of the logins take {limit} s at most")
+            row.expect(p99 <= MAX_LOGIN_SECONDS or bool(programs.beside),
+                       f"99 % of the logins take {MAX_LOGIN_SECONDS} s at most")
             row.expect(conflicts == 0, "no user is on two backends")
             row.expect(never_back == 0, "all users get back")
             row.expect(outages["hit"] == half, "only the sessions of the failed backends are hit")

@@ -10,7 +10,7 @@ import subprocess
 import threading
 import time
 
-from recovery_failover import BACKENDS, DOVECOT, HOMING
+from recovery_failover import BACKENDS, DOVECOT, FENCE_COMMAND, HOMING
 from recovery_others import DovecotDirector
 from recovery_rig import CaseFailed, Generator, Programs, Row, Site, Tier, addresses, split, wait_until
 from recovery_ring import MIN_LEASE_SECONDS, SESSIONS
@@ -152,7 +152,7 @@ class FrozenIdle:
 
     def run(self, programs: Programs) -> Row:
         with Site(programs, BACKENDS) as site:
-            tier = Tier(site, addresses(3))
+            tier = Tier(site, addresses(3), FENCE_COMMAND)
             theirs, others = split(tier.place(self.users), site.backends[:1])
             hit, spared = theirs[:SESSIONS], others[:SESSIONS]
             held = IdleClients(site, tier.addresses, hit + spared)
