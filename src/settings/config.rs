@@ -72,8 +72,8 @@ declare_settings! {
         placement_rule(RuleScope::Ring, |config| config.director_user_expire);
 
     /// Only a majority of the proxies may move users, and only after the old backend has closed their connections. So
-    /// neither a partition nor a hanging backend can put a user on two backends. Switch it off, on all proxies, only if
-    /// the storage tolerates two writers. See docs/guides/fencing.md.
+    /// neither a partition nor a hanging backend can put a user on two backends of one storage. Switch it off, on all
+    /// proxies, only if the storage tolerates two writers. See docs/guides/fencing.md.
     director_fencing: bool = "yes", Restart;
 
     /// The part of the user name that is hashed: %u whole name, %n local part, %d domain; L before the letter
