@@ -90,17 +90,17 @@ fn a_closed_backend_is_tried_each_minute_until_it_is_repaired() {
     tier.proxies[0].start_again_with(command);
     assert!(tier.try_login(0, "bob").1.starts_with(UNAVAILABLE));
     let backend = &tier.backends[0];
-    let wait_tests = |count| {
-        wait_until("the next test", || {
-            clocks.age(10);
-            backend.tested_users().len() >= count
-        });
-    };
-    wait_tests(2);
+    wait_until("the next test", || {
+        clocks.age(10);
+        backend.tested_users().len() >= 2
+    });
     wait_until("the page", || is_paging(&tier, 0));
     backend.accept_any_password(false);
-    wait_tests(backend.tested_users().len() + 1);
-    wait_until("a login", || tier.try_login(0, "bob").1.starts_with("a OK"));
+    // A step of the clock may time a test out, so the backend's having read one is not enough.
+    wait_until("a login", || {
+        clocks.age(10);
+        tier.try_login(0, "bob").1.starts_with("a OK")
+    });
     // Only another account shows that the first has not merely been deleted.
     wait_until("its test", || {
         backend.tested_users().ends_with(&["bob".into()])
