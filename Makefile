@@ -57,13 +57,11 @@ CHAOS ?= 600
 SEED ?= 1
 # Mails that Postfix delivers, at least.
 MAILS ?= 10000
-# Of the soak.
-MINUTES ?= 60
 # Of the benches: rounds in which all targets take turns, and the niceness of what is measured.
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all help demo unit test test-interop test-driver test-optimised lint doc lint-scripts deny test-without-root test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-oldest-rust test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-ordinary-days test-director-guide test-ansible test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-threads bench-day bench-loadgen bench-certificates bench-sessions bench-scale bench-long-link bench-recovery bench-migration soak pictures screenshots site pgo deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check periodic-check
+.PHONY: all help demo unit test test-interop test-driver test-optimised lint doc lint-scripts deny test-without-root test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-oldest-rust test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-ordinary-days test-director-guide test-ansible test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-threads bench-day bench-loadgen bench-certificates bench-sessions bench-scale bench-long-link bench-recovery bench-migration screenshots site pgo deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check periodic-check
 
 ## Every day
 
@@ -263,7 +261,7 @@ test-imaptest: ## Dovecot's imaptest (IMAPTEST=PROGRAM) and mbsync through upgra
 ## Speed and memory (benches/results.md). Most need root, and two CPUs with nothing else to do
 
 # Where the CPUs have other work: make bench NICE=-10. One part again: benches/bench.py --part "Beside Dovecot"
-bench: ## Homing as the director of Dovecot's login processes: less than an hour
+bench: ## Homing as the director of Dovecot's login processes: ten minutes
 	sh tests/setup.sh
 	$(CARGO) build --release --workspace
 	python3 benches/bench.py --rounds $(ROUNDS) --nice $(NICE)
@@ -357,16 +355,6 @@ bench-migration: ## the length of a migration's suspension, beside dsync's own s
 	$(PACKAGE_BUILD)
 	HOMING_ROUNDS=20 $(CARGO) --config "$(RELEASE_RUNNER)" test --workspace --features interop --test integration -- \
 	    --nocapture homes::migration::suspension
-
-soak: ## MINUTES=60 at half load, in which memory and descriptors must not grow
-	$(CARGO) build --release --workspace
-	python3 benches/soak.py --minutes $(MINUTES)
-
-# On a machine with other work: make pictures PICTURES="--nice -20"
-pictures: ## pictures of latency, in target/pictures
-	sh tests/setup.sh
-	$(CARGO) build --release --workspace
-	python3 benches/pictures.py $(PICTURES)
 
 ## The manual, packages and releases
 

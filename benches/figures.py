@@ -61,11 +61,6 @@ def machine():
             f"Dovecot {first_line(['dovecot', '--version'])}; {first_line(['rustc', '--version'])}")
 
 
-def load():
-    """How much else the machine does: processes that run or want to."""
-    return os.getloadavg()[0]
-
-
 def favoured():
     """Arguments of subprocess for what is measured: a session of its own, which is as nice as we are.
     The kernel shares CPUs between sessions first (autogroup), whatever the niceness inside."""
