@@ -1,7 +1,10 @@
 //! The test of whether backends check passwords, judged by what mock backends have read.
 
+use std::time::Duration;
+
 use super::auth_server::Server;
 use crate::process::rig::services::{OPEN_SUBMISSION, SUBMISSION, Service};
+use homing_kit::clock::now;
 use homing_kit::e2e::{self, backend_address};
 use homing_kit::imap_backend::Backend;
 use homing_kit::shifted_clocks::ShiftedClocks;
@@ -90,15 +93,21 @@ fn a_closed_backend_is_tried_each_minute_until_it_is_repaired() {
     tier.proxies[0].start_again_with(command);
     assert!(tier.try_login(0, "bob").1.starts_with(UNAVAILABLE));
     let backend = &tier.backends[0];
-    wait_until("the next test", || {
-        clocks.age(10);
-        backend.tested_users().len() >= 2
-    });
+    // The steps are far apart, since one during a test would time it out.
+    let wait_minutes = |what, condition: &dyn Fn() -> bool| {
+        let mut next_step = now();
+        wait_until(what, || {
+            if next_step <= now() {
+                clocks.age(61);
+                next_step = now() + Duration::from_secs(8);
+            }
+            condition()
+        });
+    };
+    wait_minutes("the next test", &|| backend.tested_users().len() >= 2);
     wait_until("the page", || is_paging(&tier, 0));
     backend.accept_any_password(false);
-    // A step of the clock may time a test out, so the backend's having read one is not enough.
-    wait_until("a login", || {
-        clocks.age(10);
+    wait_minutes("a login", &|| {
         tier.try_login(0, "bob").1.starts_with("a OK")
     });
     // Only another account shows that the first has not merely been deleted.
