@@ -340,6 +340,41 @@ fn a_user_stays_while_her_connection_is_open_and_is_disconnected_once() {
 }
 
 #[test]
+fn the_last_backend_forgets_its_users_only_when_it_has_closed_their_connections() {
+    for (proxies, is_stuck) in [(1, true), (3, true), (1, false), (3, false)] {
+        let mut world = world(proxies, 1, false, |_| {});
+        let mut scene = Scene::new(&mut world, false);
+        scene.neighbour();
+        (scene.site.world.processes.stuck).extend(is_stuck.then_some(scene.user));
+        for backend in (0..BACKENDS).map(backend_ip) {
+            let down = Request::Command(TierCommand::Down(backend));
+            assert_eq!(scene.site.command(&down), Some(Answer::Done));
+        }
+        let flush = Request::ResetUsers {
+            backend: Some(scene.backend),
+            max: None,
+        };
+        if is_stuck {
+            let answer = scene.site.command(&flush);
+            assert!(matches!(obstacle(answer), Obstacle::Overdue(_)));
+            assert!(!scene.has_left(scene.user));
+
+            // An upgrade cancels the departures.
+            scene.site.world.ask(0, &flush);
+            assert!(scene.site.world.upgrade(0, Transferred::Whole));
+            scene.site.wait(MINUTE);
+            assert!(!scene.has_left(scene.user));
+
+            scene.site.world.processes.stuck.clear();
+            scene.site.wait(5 * SECOND);
+            scene.overrule();
+        }
+        assert_eq!(scene.site.command(&flush), Some(Answer::Done));
+        assert_eq!(scene.site.world.known_at(0, scene.user), None);
+    }
+}
+
+#[test]
 fn an_open_connection_outlasts_a_restart_of_its_proxy() {
     let mut world = world(3, 1, false, |_| {});
     let mut scene = Scene::new(&mut world, false);
@@ -667,6 +702,22 @@ impl Site<'_> {
         }
     }
 
+    /// An operator disables all backends, and enables them again.
+    fn empty_all_backends(&mut self) {
+        let first = self.world.rng.index(BACKENDS);
+        let backends = || (0..BACKENDS).map(backend_ip);
+        for backend in backends() {
+            self.command(&Request::Command(TierCommand::Down(backend)));
+        }
+        for backend in backends().map(Some) {
+            self.command(&Request::ResetUsers { backend, max: None });
+        }
+        for backend in backends().cycle().skip(first).take(BACKENDS) {
+            self.command(&Request::Command(TierCommand::Up(backend)));
+            self.wait(5 * SECOND);
+        }
+    }
+
     /// New users log in at a proxy just before its loss, or a weight changes.
     fn draw_loss_or_weight(&mut self) {
         let world = &mut *self.world;
@@ -738,6 +789,8 @@ fn run(seed: u64, print: bool) -> Outcome {
         for _ in 0..16 {
             if seed % 4 == 3 && site.world.rng.percent(40) {
                 site.draw_loss_or_weight();
+            } else if seed % 8 == 4 && site.world.rng.percent(15) {
+                site.empty_all_backends();
             } else {
                 site.draw_fault_or_command();
             }

@@ -24,6 +24,26 @@ fn is_at(tier: &Tier<()>, backend: &str) -> bool {
 }
 
 #[test]
+fn the_last_backend_keeps_a_user_whose_connection_is_open() {
+    for proxies in [1, 3] {
+        let (tier, _client, stuck) = start_session_with(|builder| builder.proxies(proxies));
+        let (old, new) = (backend_of(&stuck), other_backend(&tier, &stuck));
+        tier.answer(0, &["backend", "disable", &new]);
+        let disable = ["backend", "disable", &old];
+        tier.expect(
+            &disable,
+            TEMPORARY,
+            "has not closed the imap connection of ann",
+        );
+        assert!(is_at(&tier, &old));
+
+        drop(stuck);
+        wait_until("ann is forgotten", || tier.run(0, &disable).0 == 0);
+        assert_eq!(tier.backend_of(0, "ann"), None);
+    }
+}
+
+#[test]
 fn a_restore_removes_a_backend_only_after_it_has_closed() {
     let (tier, _client, stuck) = start_session();
     let (old, new) = (backend_of(&stuck), other_backend(&tier, &stuck));

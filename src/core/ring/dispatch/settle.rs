@@ -140,6 +140,11 @@ impl Ring {
         );
     }
 
+    /// Whether roll calls must go on for a command. The only proxy of its list sends none otherwise.
+    fn commands_await_roll_call(&self) -> bool {
+        self.receipts.is_awaited() || self.flushes.is_closing()
+    }
+
     /// Behind all other lines of the ring, since a roll call confirms what was sent before it.
     fn confirm<T: Table>(&mut self, table: &mut T) {
         self.advance_ballots(table);
@@ -148,7 +153,7 @@ impl Ring {
         self.roll_calls
             .release_parked(&self.moves, &self.votes, &mut self.tier, table);
         self.roll_calls.call(
-            self.receipts.is_awaited(),
+            self.commands_await_roll_call(),
             &self.moves,
             &self.votes,
             &mut self.tier,
@@ -192,7 +197,7 @@ impl Ring {
             moves,
             roll_calls,
             reverse_calls,
-            receipts,
+            receipts: _,
             records,
             homes,
             failovers,
@@ -226,7 +231,7 @@ impl Ring {
             tier.next_deadline(),
             users.next_deadline(),
             moves.next_deadline(),
-            roll_calls.next_deadline(receipts.is_awaited(), moves, tier),
+            roll_calls.next_deadline(self.commands_await_roll_call(), moves, tier),
             reverse_calls.next_deadline(tier),
             records.next_deadline(),
             homes.next_deadline(),

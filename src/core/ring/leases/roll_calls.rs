@@ -81,22 +81,22 @@ impl RollCalls {
         others.map(|(id, _)| *id).chain(own).collect()
     }
 
-    /// When a roll call is sent or comes home by itself. `has_receipts`: operators wait for one.
+    /// When a roll call is sent or comes home by itself. `is_wanted`: operators wait for one.
     pub fn next_deadline(
         &self,
-        has_receipts: bool,
+        is_wanted: bool,
         moves: &UserMoves,
         tier: &TierState,
     ) -> Option<Mono> {
         match self.returned {
             Some(_) => Some(tier.now().mono),
-            None => self.next_call(has_receipts, moves, tier),
+            None => self.next_call(is_wanted, moves, tier),
         }
     }
 
     /// When our next roll call is due. `None`: nobody needs one, or there is no way.
-    fn next_call(&self, has_receipts: bool, moves: &UserMoves, tier: &TierState) -> Option<Mono> {
-        let is_awaited = has_receipts || tier.awaits_roll_call();
+    fn next_call(&self, is_wanted: bool, moves: &UserMoves, tier: &TierState) -> Option<Mono> {
+        let is_awaited = is_wanted || tier.awaits_roll_call();
         let is_needed = is_awaited
             || moves.held() > 0
             || tier.leases().needs_roll_calls(&tier.mesh)
@@ -113,10 +113,10 @@ impl RollCalls {
         (is_needed && has_way(tier)).then(|| self.last_sent + pause)
     }
 
-    /// Sends a roll call of ours if one is due. `has_receipts`: operators wait for one.
+    /// Sends a roll call of ours if one is due. `is_wanted`: operators wait for one.
     pub fn call<T: Table>(
         &mut self,
-        has_receipts: bool,
+        is_wanted: bool,
         moves: &UserMoves,
         votes: &Votes,
         tier: &mut TierState,
@@ -124,7 +124,7 @@ impl RollCalls {
     ) {
         let now = tier.now().mono;
         let is_urgent = tier.questions.take_roll_call_urgency();
-        let is_due = match self.next_call(has_receipts, moves, tier) {
+        let is_due = match self.next_call(is_wanted, moves, tier) {
             Some(at) => is_urgent || at <= now,
             None => is_urgent && tier.has_fencing() && has_way(tier),
         };

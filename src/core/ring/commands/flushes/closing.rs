@@ -2,21 +2,22 @@
 //! (docs/protocol/ring-extensions.md, closing the last backend).
 //!
 //! Users who stay in the table log in there again. Forgotten ones are placed without a wait for their sessions.
-//! So the flush kicks them, and forgets them only when each proxy has confirmed that or has lost its lease. A user may
-//! have logged in meanwhile, so the kicks are repeated behind HOST-FLUSH, and confirmed once more.
+//! So the flush kicks them, and forgets them only when all may leave, and each proxy has confirmed the kicks or has lost
+//! its lease. A user may have logged in meanwhile, so the kicks are repeated behind HOST-FLUSH, and confirmed once more.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{BackendFlush, Findings, MAX_STRANDED, add_late_users, kick_everywhere};
-use crate::UserHash;
 use crate::ring::backends::{BackendLines, Fate};
 use crate::ring::commands::mover::Mover;
 use crate::ring::driver::{Table, Ticket};
+use crate::ring::evidence;
 use crate::ring::leases::{Barrier, FENCED_AFTER, Renewal, RollOutcome, Rule};
 use crate::ring::mesh::Mesh;
 use crate::ring::tier::TierState;
 use crate::ring::timers::Timer;
+use crate::{UserHash, UserKey};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::Fingerprint;
 
@@ -77,6 +78,11 @@ impl BackendFlush {
         tier.has_fencing() && self.locks_out(backend, tier)
     }
 
+    /// Whether the logins of stranded users wait, so that none begins a session after her departure.
+    pub(super) fn bars_logins(&self, backend: BackendId, tier: &TierState) -> bool {
+        tier.requires_evidence() && self.locks_out(backend, tier)
+    }
+
     /// Whether the users of a backend that is down lose it although they get no other. Only an operator who has named
     /// it orders that.
     pub(super) fn locks_out(&self, backend: BackendId, tier: &TierState) -> bool {
@@ -85,6 +91,22 @@ impl BackendFlush {
             && self.ticket < Ticket::FIRST_OF_HOST_NAMES
             && self.is_forced_at(backend, tier)
             && known.is_some_and(|known| !tier.has_substitute(known))
+    }
+
+    /// Begins the departure of a stranded user whom the flush is to forget. She needs the same evidence as for a move,
+    /// since she would get any backend that comes up.
+    pub(super) fn ask_before_forgetting<T: Table>(
+        &mut self,
+        key: UserKey,
+        backend: BackendId,
+        mover: &mut Mover<'_, T>,
+    ) {
+        let forgets = self.closes(backend, mover.tier) || !mover.tier.has_fencing();
+        if forgets && evidence::is_required(backend, mover.tier) {
+            let departures = mover.moves.departures_mut();
+            departures.begin(key, backend, None, mover.tier);
+            self.holding.follow(key, departures);
+        }
     }
 
     /// Kicks the stranded users of the backend, and begins to wait for the confirmations.

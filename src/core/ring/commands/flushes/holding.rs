@@ -38,6 +38,16 @@ impl Holding {
         self.held.contains(&key)
     }
 
+    /// Whether the verdicts on some departures have not been taken yet.
+    pub fn has_departures(&self) -> bool {
+        !self.departing.is_empty()
+    }
+
+    /// Whether users stay at the present backend.
+    pub fn has_held_users(&self) -> bool {
+        !self.held.is_empty()
+    }
+
     /// The flush has begun to move a user.
     pub fn follow(&mut self, key: UserKey, departures: &Departures) {
         self.departing
@@ -132,7 +142,7 @@ impl BackendFlush {
 
     /// Plans health's next attempt, if users have stayed.
     pub(super) fn tries_again(&mut self, tier: &TierState) -> bool {
-        let has_stayed = self.holding.new_users.is_some() || !self.holding.held.is_empty();
+        let has_stayed = self.holding.new_users.is_some() || self.holding.has_held_users();
         if self.ticket.asker() != Asker::Health || !has_stayed {
             return false;
         }

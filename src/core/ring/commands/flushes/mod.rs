@@ -124,6 +124,11 @@ impl Flushes {
         active.filter_map(|flush| flush.closing.as_mut())
     }
 
+    /// Whether a flush waits for the confirmation of its kicks.
+    pub fn is_closing(&self) -> bool {
+        self.active.iter().any(|flush| flush.closing.is_some())
+    }
+
     /// Whether the flush of this ticket is at this backend now.
     pub fn is_at(&self, ticket: Ticket, backend: BackendId) -> bool {
         self.find(ticket)
@@ -140,9 +145,11 @@ impl Flushes {
     /// Ends operators' flushes without an answer, and returns what is left of each. Health and host names begin theirs
     /// again by themselves.
     pub fn take_for_upgrade(&mut self, mesh: &mut Mesh) -> Vec<WaitingCommand> {
-        // Stranded users are half done: their kicks must still be sent.
+        // Stranded users are half done: their kicks must still be sent. But an upgrade cancels their departures, without
+        // which they must not be forgotten.
         let can_wait = |flush: &mut BackendFlush| {
-            flush.ticket < Ticket::FIRST_OF_HOST_NAMES && flush.stranded.is_empty()
+            flush.ticket < Ticket::FIRST_OF_HOST_NAMES
+                && (flush.stranded.is_empty() || flush.holding.has_departures())
         };
         let taken = self
             .active
@@ -612,6 +619,7 @@ impl BackendFlush {
                 mover
                     .moves
                     .end_stranded(key, backend, mover.tier, mover.table);
+                self.ask_before_forgetting(key, backend, mover);
             }
         }
     }
@@ -644,7 +652,10 @@ impl BackendFlush {
         }
         let plan = Plan::Flush(self.ticket, backend);
         let staying = mover.task_waits.get(plan).map_or(0, Waitlist::staying);
-        if !stranded.is_empty() && self.unconfirmed.is_none() && self.closes(backend, tier) {
+        // HOST-FLUSH forgets all users, and the earlier places of new ones.
+        let may_forget = of_new_users.is_none() && !self.holding.has_held_users();
+        let may_close = may_forget && self.unconfirmed.is_none();
+        if !stranded.is_empty() && may_close && self.closes(backend, tier) {
             return self.begin_closing(stranded, backend, mover);
         }
         if !stranded.is_empty() {
@@ -653,7 +664,7 @@ impl BackendFlush {
             tier.begin_batch();
             // With fencing the users stay: one that is forgotten would be placed again without waiting for its sessions.
             // The same holds for a user with a task.
-            if !tier.has_fencing() && staying == 0 {
+            if !tier.has_fencing() && staying == 0 && may_forget {
                 add_late_users(&mut stranded, backend, tier, mover.table);
                 lines.drop_backend(backend, Fate::Emptied, None, None, tier);
             }
@@ -670,7 +681,7 @@ impl BackendFlush {
             self.holding.add_new_users(backend, obstacle);
         }
         if !self.tries_again(tier) {
-            if staying == 0 && self.must_note_closing(backend, tier) {
+            if staying == 0 && may_forget && self.must_note_closing(backend, tier) {
                 lines.drop_backend(backend, Fate::Emptied, None, None, tier);
             }
             self.findings = Findings::default();
