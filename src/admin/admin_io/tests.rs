@@ -240,8 +240,10 @@ fn an_operation_runs_in_the_daemon_before_the_next_command() {
 fn a_long_restore_runs_in_the_daemon_with_its_changes_at_once() {
     let stage = Stage::new();
     let mut client = stage.client();
-    let removed = Vec::from_iter((0..2000).map(|n| format!("10.0.{}.{}", n / 256, n % 256)));
-    let dump = serde_json::json!({ "format": 1, "backends": [], "removed": removed });
+    let removed = Vec::from_iter((0..2000).map(|n| format!("10.1.{}.{}", n / 256, n % 256)));
+    let backends = [1, 2]
+        .map(|n| serde_json::json!({ "address": ip(n).to_string(), "vhosts": 50, "state": "up" }));
+    let dump = serde_json::json!({ "format": 1, "backends": backends, "removed": removed });
     let fields = format!(r#"{{"dump":{dump},"remove_others":false,"dry_run":false}}"#);
     writeln!(client, "HOMING-REQUEST\t{{\"RestoreBackends\":{fields}}}").unwrap();
     let end = clock::mono() + LIMIT;
