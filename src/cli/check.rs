@@ -88,8 +88,7 @@ pub(super) fn check(args: &CheckArgs) -> ExitCode {
         Err(error) => return refuse(&[Problem::of_file(file, String::new(), error.to_string())]),
     };
     // With mail clients that is a fault, which has its own remedy.
-    let has_mail_clients = settings.listeners.iter().any(|it| it.kind.is_proxied());
-    if privileges::is_root() && who.is_none() && !args.dovecot_service && !has_mail_clients {
+    if privileges::is_root() && who.is_none() && !args.dovecot_service && !serves_mail(&settings) {
         warn(AS_ROOT);
     }
     if let Some(user) = faults::other_user(&settings).filter(|_| who.is_none()) {
