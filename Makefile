@@ -261,7 +261,7 @@ test-imaptest: ## Dovecot's imaptest (IMAPTEST=PROGRAM) and mbsync through upgra
 ## Speed and memory (benches/results.md). Most need root, and two CPUs with nothing else to do
 
 # Where the CPUs have other work: make bench NICE=-10. One part again: benches/bench.py --part "Beside Dovecot"
-bench: ## Homing as the director of Dovecot's login processes: ten minutes
+bench: ## Homing as the director of Dovecot's login processes: less than an hour
 	sh tests/setup.sh
 	$(CARGO) build --release --workspace
 	python3 benches/bench.py --rounds $(ROUNDS) --nice $(NICE)
