@@ -186,6 +186,11 @@ impl Backend {
         self.door.lock.lock()
     }
 
+    /// Until this is dropped, a test of the password check gets no answer.
+    pub fn hold_tests(&self) -> MutexGuard<'_, ()> {
+        self.door.tests.lock()
+    }
+
     /// Until this is dropped, new connections get no greeting.
     pub fn hold_greetings(&self) -> MutexGuard<'_, ()> {
         self.door.greeting.lock()
@@ -242,6 +247,7 @@ struct Door {
     lock: Mutex<()>,
     /// The lock that each connection passes before its greeting.
     greeting: Mutex<()>,
+    tests: Mutex<()>,
     ungreeted: AtomicUsize,
     delay: Mutex<Duration>,
     inside: AtomicUsize,
@@ -327,6 +333,7 @@ impl Talk {
                     rejection
                 };
                 self.door.tested_users.lock().push(user_of_login(line));
+                drop(self.door.tests.lock());
                 stream.get_mut().write_all(answer.as_bytes())?;
                 continue;
             }

@@ -54,6 +54,8 @@ struct Response {
     may_have_counted: bool,
     /// Nothing listens at the port.
     is_port_closed: bool,
+    /// The backend has not responded in time.
+    is_timeout: bool,
 }
 
 /// Makes the tests that [`MailProxy::password_tests`] begins.
@@ -199,7 +201,8 @@ impl WrongPasswords {
     ///
     /// A rejection is no pass: the account may be gone, or be a name that a stranger has made up. The server becomes
     /// untested, so its next login decides. So it does after any failure that must not be repeated each minute, or that
-    /// may last because the operator has switched the protocol off.
+    /// may last because the operator has switched the protocol off. A timeout changes nothing: a backend that slow
+    /// would not give its next test a result either, and logins would go on.
     fn test_again(&self, test: &PasswordTest, ring: &dyn RecordRing, view: &RingView) {
         let (server, login) = (test.server, test.login.clone());
         let claim = Claim(random::seed());
@@ -214,7 +217,7 @@ impl WrongPasswords {
         if response.result == WrongPasswordResult::Accepted {
             return;
         }
-        if response.may_have_counted {
+        if response.may_have_counted && !response.is_timeout {
             self.write([server.change(None)], ring);
         } else if response.is_port_closed {
             self.write([test.account.change(None), server.change(None)], ring);
@@ -276,6 +279,7 @@ impl WrongPasswords {
             &answer,
             Err(UpstreamError::Connect(error)) if error.kind() == ErrorKind::ConnectionRefused
         );
+        let is_timeout = matches!(answer, Err(UpstreamError::TimedOut));
         let (result, why) = match answer {
             Ok((answer, _)) => answer,
             Err(error) => (WrongPasswordResult::Unclear, error.to_string()),
@@ -285,6 +289,7 @@ impl WrongPasswords {
             why,
             may_have_counted: dialogue.is_some_and(|mut dialogue| dialogue.may_have_counted()),
             is_port_closed,
+            is_timeout,
         }
     }
 }

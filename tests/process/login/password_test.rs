@@ -106,6 +106,13 @@ fn a_closed_backend_is_tried_each_minute_until_it_is_repaired() {
     };
     wait_minutes("the next test", &|| backend.tested_users().len() >= 2);
     wait_until("the page", || is_paging(&tier, 0));
+    let silence = backend.hold_tests();
+    wait_minutes("a test times out", &|| {
+        let log = tier.proxies[0].log();
+        log.contains("still gets no client: its test fails: it is too slow")
+    });
+    assert!(tier.try_login(0, "bob").1.starts_with(UNAVAILABLE));
+    drop(silence);
     backend.accept_any_password(false);
     wait_minutes("a login", &|| {
         tier.try_login(0, "bob").1.starts_with("a OK")
