@@ -76,6 +76,7 @@ mod voters;
 
 pub use backends::Recall;
 pub use commands::{GracePeriod, MAX_REQUESTS, MAX_URGENT_MOVES};
+pub(crate) use drains::new_drain;
 pub use drains::{DrainState, Draining, MAX_DRAINS, MAX_RATE};
 pub use driver::{
     Answer, Asker, BackendConnections, Change, Clientele, CommandError, ConnId, DrainPace, Event,

@@ -3,9 +3,10 @@
 
 use super::SavedBackend;
 use crate::Wall;
+use crate::ring::new_drain;
 use crate::stamp::CoarseStamp;
 use homing_wire::identity::BackendId;
-use homing_wire::ring::Stamps;
+use homing_wire::ring::{Drain, MemberId, Stamps};
 
 /// A backend of `director_mail_servers`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,6 +28,8 @@ pub enum Change {
     Added(BackendId),
     /// A backend is gone.
     Removed(BackendId),
+    /// A backend is gone from the settings, but has users. It had this weight, and has none now.
+    Drained(BackendId, u32),
     /// The backend has this weight now.
     Weight(BackendId, u32),
     /// The backend has another tag: its users are forgotten.
@@ -41,6 +44,12 @@ impl Change {
         let (backend, what) = match self {
             Change::Added(backend) => (backend, "is added".to_owned()),
             Change::Removed(backend) => (backend, "is removed".to_owned()),
+            Change::Drained(backend, _) => (
+                backend,
+                format!(
+                    "has users, and is drained first: remove it by `homing backend remove {backend}`"
+                ),
+            ),
             Change::Weight(backend, weight) => (backend, format!("has {weight} vhosts")),
             Change::Tag(backend) => (
                 backend,
@@ -50,20 +59,37 @@ impl Change {
         };
         format!("backend {backend} {what}")
     }
+
+    /// The drain that `proxy` must begin for this change. Users leave as fast as the limit on parallel moves allows.
+    pub fn drain(&self, proxy: MemberId, now: Wall) -> Option<Drain> {
+        let &Change::Drained(backend, weight) = self else {
+            return None;
+        };
+        Some(new_drain(backend, weight, proxy, now))
+    }
 }
 
 /// Carries out on `backends` what was changed between two readings of the settings.
+///
+/// `needs_drain`: users of this backend may have processes there. Its removal would give them another one at once.
 pub fn follow(
     backends: &mut Vec<SavedBackend>,
     (before, after): (&[Listed], &[Listed]),
+    needs_drain: impl Fn(&Listed) -> bool,
     now: Wall,
 ) -> Vec<Change> {
     let mut changes = Vec::new();
     let find = |list: &[Listed], id| list.iter().position(|it| it.backend == id);
     for gone in before.iter().filter(|it| find(after, it.backend).is_none()) {
-        let count = backends.len();
-        backends.retain(|backend| backend.id != gone.backend);
-        if backends.len() < count {
+        let Some(at) = backends.iter().position(|it| it.id == gone.backend) else {
+            continue;
+        };
+        if needs_drain(gone) && after.iter().any(|it| it.tag == gone.tag) {
+            let known = &mut backends[at];
+            known.stamps.ordered = CoarseStamp::after(known.stamps.ordered, now).0;
+            changes.push(Change::Drained(known.id, std::mem::take(&mut known.weight)));
+        } else {
+            backends.remove(at);
             changes.push(Change::Removed(gone.backend));
         }
     }
@@ -146,12 +172,12 @@ mod tests {
         backends[1].weight = 30;
         backends.remove(2);
         backends.push(added(&listed(9, 70), Wall(6)));
-        assert_eq!(follow(&mut backends, (&before, &before), NOW), []);
+        assert_eq!(follow(&mut backends, (&before, &before), |_| true, NOW), []);
         let mut after = vec![listed(1, 100), listed(2, 100), listed(3, 100)];
         // In the file: 4 is removed, 5 has another weight and tag, 6 is new, 9 as it was added already.
         after.extend([listed(5, 200), listed(6, 50), listed(9, 100)]);
         after[3].tag = b"t".to_vec();
-        let changes = follow(&mut backends, (&before, &after), NOW);
+        let changes = follow(&mut backends, (&before, &after), |_| false, NOW);
         let wanted = [
             Change::Removed(ip(4)),
             Change::Weight(ip(5), 200),

@@ -52,6 +52,11 @@ pub struct SavedRing {
     pub votes: Option<SavedVotes>,
 }
 
+/// The id that the proxy of these settings has in its ring.
+pub(super) fn own_id(settings: &homing_settings::Config) -> MemberId {
+    id(settings.own_member.unwrap_or(NOBODY))
+}
+
 /// The proxy of these settings, with its place among the others or alone.
 pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ring, Refused> {
     let (saved, removed) = (&before.backends, &before.gone);

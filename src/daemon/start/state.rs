@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use super::faults::{self, WITHOUT_STATE};
-use super::ring::SavedRing;
+use super::ring::{SavedRing, own_id};
 use crate::preflight::Refused;
 use homing_cluster::state::{self, SavedUsers, Setup, Unread};
 use homing_core::Wall;
@@ -119,7 +119,9 @@ fn take(settings: &Config, mut saved: Saved, settled: Arc<AtomicBool>) -> SavedS
     tell_flushes(&saved);
     let marks = saved.backends.iter().filter_map(|it| it.mark).collect();
     let hash = &settings.director_username_hash;
-    let mut users: Vec<(BackendId, _)> = Vec::new();
+    let expiry = u64::from(settings.director_user_expire);
+    let is_recent = saved.age(clock::wall()).is_none_or(|age| age <= expiry);
+    let mut users: Vec<(BackendId, Vec<_>)> = Vec::new();
     match saved.misfit(hash, settings.auth_master_user_separator) {
         Some(why) => tracing::warn!("state: its users are not used: {why}"),
         None => {
@@ -128,7 +130,22 @@ fn take(settings: &Config, mut saved: Saved, settled: Arc<AtomicBool>) -> SavedS
         }
     }
     if settings.director_servers.len() < 2 {
-        let changes = carry_out(settings, &mut saved.backends, saved.head.listed.as_deref());
+        // The sides of a pair share no storage.
+        let needs_drain = |gone: &Listed| {
+            let mut pairs = settings.tags.iter().filter(|tag| tag.standby.is_some());
+            let has_users = |(id, its): &(_, Vec<_>)| *id == gone.backend && !its.is_empty();
+            settings.director_fencing
+                && is_recent
+                && users.iter().any(has_users)
+                && !pairs.any(|tag| tag.name.as_bytes() == gone.tag)
+        };
+        let listed = saved.head.listed.as_deref();
+        let changes = carry_out(settings, &mut saved.backends, listed, needs_drain);
+        let me = own_id(settings);
+        for drain in changes.iter().filter_map(|it| it.drain(me, clock::wall())) {
+            saved.drains.retain(|other| other.backend != drain.backend);
+            saved.drains.push(drain);
+        }
         // Those of a backend with another tag are other users.
         users.retain(|(id, _)| !changes.contains(&Change::Tag(*id)));
     }
@@ -169,6 +186,7 @@ fn carry_out(
     settings: &Config,
     backends: &mut Vec<SavedBackend>,
     before: Option<&[Listed]>,
+    needs_drain: impl Fn(&Listed) -> bool,
 ) -> Vec<Change> {
     let setting = settings.written_name(key::director_mail_servers);
     let Some(before) = before else {
@@ -179,7 +197,7 @@ fn carry_out(
         return Vec::new();
     };
     let after = listed(settings);
-    let changes = follow(backends, (before, &after), clock::wall());
+    let changes = follow(backends, (before, &after), needs_drain, clock::wall());
     for change in &changes {
         let change = change.text();
         tracing::warn!("state: {setting} was changed: {change}");

@@ -11,7 +11,7 @@ use super::orderly_close::{
 };
 use homing_kit::standalone::client::Client;
 use homing_kit::standalone::wait_until;
-use homing_kit::tier::{Builder, Tier};
+use homing_kit::tier::{Builder, Proxy, Tier};
 
 const TEMPORARY: i32 = 75;
 
@@ -19,7 +19,7 @@ fn backend_of(session: &TcpStream) -> String {
     session.local_addr().unwrap().ip().to_string()
 }
 
-fn is_at(tier: &Tier<()>, backend: &str) -> bool {
+fn is_at(tier: &Tier<(), impl Proxy>, backend: &str) -> bool {
     tier.backend(tier.backend_of(0, "ann").unwrap()) == backend
 }
 
@@ -41,6 +41,22 @@ fn the_last_backend_keeps_a_user_whose_connection_is_open() {
         wait_until("ann is forgotten", || tier.run(0, &disable).0 == 0);
         assert_eq!(tier.backend_of(0, "ann"), None);
     }
+}
+
+#[test]
+fn a_backend_that_is_deleted_from_the_file_of_a_lone_proxy_is_drained_first() {
+    let (mut tier, _client, mut stuck) = start_session_by(Builder::start_upgradable);
+    let (old, new) = (backend_of(&stuck), other_backend(&tier, &stuck));
+    let site = &mut tier.proxies[0].site;
+    site.change("director_mail_servers", &format!("{new:?}"));
+    site.write();
+    tier.proxies[0].upgrade();
+    read_to_close(&mut stuck);
+    assert!(is_at(&tier, &old));
+
+    drop(stuck);
+    wait_until("ann has moved", || is_at(&tier, &new));
+    tier.answer(0, &["backend", "remove", &old]);
 }
 
 #[test]

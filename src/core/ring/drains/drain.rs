@@ -95,6 +95,21 @@ pub(super) struct Drain {
     pub only_checks: bool,
 }
 
+/// The line of an unpaced drain at the highest rate, which `proxy` begins when it recalls it.
+pub(crate) fn new_drain(backend: BackendId, weight: u32, proxy: MemberId, now: Wall) -> DrainLine {
+    let shown = Draining {
+        backend,
+        rate: const { NonZeroU32::new(super::MAX_RATE).unwrap() },
+        state: DrainState::Draining,
+        moved: 0,
+        weight: Some(weight).filter(|&weight| weight > 0),
+        begun: now,
+        proxy,
+        until: None,
+    };
+    Drain::new(shown, 1, Mono::default()).line()
+}
+
 impl Drain {
     pub fn new(shown: Draining, number: u32, now: Mono) -> Drain {
         Drain {

@@ -24,6 +24,7 @@ mod lines;
 pub(crate) mod turn;
 
 use drain::Drain;
+pub(crate) use drain::new_drain;
 pub use drain::{DrainState, Draining};
 
 /// Most drains that are remembered, those that are over included: one for each backend.
