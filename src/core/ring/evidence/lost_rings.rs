@@ -25,10 +25,15 @@ pub(super) fn present_weights(tier: &TierState) -> Weights {
     usable.map(|it| (it.id, it.weight)).collect()
 }
 
-/// Records the hash ring of a lost proxy.
-pub(super) fn record(weights: Weights, records: &mut RecordKeeper, tier: &mut TierState) {
+/// Records the hash ring of a lost proxy. `number` is a stamp of the records: the ring with the lower one counts first.
+pub(super) fn record(
+    number: u64,
+    weights: Weights,
+    records: &mut RecordKeeper,
+    tier: &mut TierState,
+) {
     let weights = weights.into_iter().filter(|it| is_required(it.0, tier));
-    let ring = LostRing::new(tier.records().highest_stamp(), tier.now().wall, weights);
+    let ring = LostRing::new(number, tier.now().wall, weights);
     let earlier = LostRing::all(tier.records());
     for (&backend, &share) in &ring.shares {
         // Without room the ring stays incomplete, and is lifted with the loss.

@@ -4,10 +4,12 @@
 //! |---|---|
 //! | `serving` | which proxies may have connections, and which are lost |
 //! | `lost_rings` | the users whom a lost proxy has placed, and not announced |
+//! | `missed_changes` | the weights by which an absent proxy has placed them |
 //!
 //! Any proxy may lift a record. The lift outranks only the record that this proxy has seen, and no later one.
 
 mod lost_rings;
+mod missed_changes;
 mod serving;
 
 use std::collections::BTreeMap;
@@ -217,6 +219,7 @@ impl Evidence {
             self.serving.share_weights(|proxy| proxy == me, tier);
             self.follow_overrules(tier, table);
             self.review(records, tier);
+            (self.serving.missed_changes).review(&self.given_up, records, tier);
             self.lost_rings.review(&self.given_up, records, tier, table);
             self.reviewed = Some(self.versions(tier));
         }

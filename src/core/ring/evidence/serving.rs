@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 
 use super::give_up_everywhere;
 use super::lost_rings::{self, Weights, present_weights};
+use super::missed_changes::MissedChanges;
 use crate::evidence::{Doubt, proxy_in_words};
 use crate::records::{RecordChange, RecordKind};
 use crate::ring::driver::{BackendConnections, Clientele, LocalProxy, Notice, Table};
@@ -30,19 +31,20 @@ pub(crate) struct Serving {
     /// The weights that all proxies with a record have last had, or those of the state file. A proxy that is missing
     /// still places by these.
     shared_weights: Option<Weights>,
+    pub(super) missed_changes: MissedChanges,
 }
 
 fn key(proxy: MemberId) -> Vec<u8> {
     proxy.wire_form().to_string().into_bytes()
 }
 
-fn has_record(proxy: MemberId, tier: &TierState) -> bool {
+pub(super) fn has_record(proxy: MemberId, tier: &TierState) -> bool {
     let records = tier.records();
     records.get(RecordKind::Serving, &key(proxy)).is_some()
 }
 
 /// The proxies whose record is in force.
-fn serving_proxies(tier: &TierState) -> impl Iterator<Item = MemberId> {
+pub(super) fn serving_proxies(tier: &TierState) -> impl Iterator<Item = MemberId> {
     let keys = tier.records().all(RecordKind::Serving);
     keys.filter_map(|(key, _)| Some(str::from_utf8(key).ok()?.parse::<SocketAddr>().ok()?.into()))
 }
@@ -145,6 +147,9 @@ impl Serving {
             proxy == me || entries.any(|entry| processes.contains(&entry.proxy))
         };
         self.lose_all_but(is_listed, records, tier);
+        if let Some(shared) = &self.shared_weights {
+            self.missed_changes.roll_call_is_home(outcome, shared, tier);
+        }
         if !outcome.call.flags.backends_differ {
             let present = outcome.present();
             self.share_weights(|proxy| present.contains(&fingerprint(proxy)), tier);
@@ -169,7 +174,7 @@ impl Serving {
         give_up_everywhere(Doubt::LostProxy, &words, notice, records, tier);
         let shared = self.shared_weights.clone();
         let weights = shared.unwrap_or_else(|| present_weights(tier));
-        lost_rings::record(weights, records, tier);
+        lost_rings::record(tier.records().highest_stamp(), weights, records, tier);
     }
 
     fn lose_all_but(
