@@ -30,6 +30,8 @@ NEXTEST = env CARGO="$(CARGO)" sh tests/run.sh --test integration --test generat
 SELECT = selected=$$($(INTEGRATION) --list | tests/selection.py)
 # The tests that `cargo test --workspace` lacks.
 INTEROP = (test(/(^|::)interop::/) | binary(generator_interop))
+# Those that check more as root.
+AS_ROOT = test(/^process::(daemon::(sandbox|threads|table_keys|state)::|demo::a_kill_after_)/)
 # What depends on the driver: the relay, its limits, and the transfer of sockets in an upgrade.
 BY_DRIVER = test(/^process::(sessions::(half_close|orderly_close|kicks)|limits::(hostile_peers|silent_clients|login_storms))::/) \
     | test(/^process::(upgrade::(sessions|unmovable_sessions)|lmtp::delivery|tls::fatal_alerts|daemon::sandbox)::/) \
@@ -61,7 +63,7 @@ MAILS ?= 10000
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all help demo unit test test-interop test-driver test-optimised lint doc lint-scripts deny test-without-root test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-oldest-rust test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-ordinary-days test-director-guide test-ansible test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-threads bench-day bench-loadgen bench-certificates bench-sessions bench-scale bench-long-link bench-recovery bench-migration screenshots site pgo deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check periodic-check
+.PHONY: all help demo unit test test-interop test-driver test-optimised lint doc lint-scripts deny test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-oldest-rust test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-ordinary-days test-director-guide test-ansible test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-threads bench-day bench-loadgen bench-certificates bench-sessions bench-scale bench-long-link bench-recovery bench-migration screenshots site pgo deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check periodic-check
 
 ## Every day
 
@@ -95,13 +97,14 @@ lint-scripts: ## shellcheck, ruff and mypy, on all scripts but those of tests/li
 
 ## What .ci/run calls beside lint, as root
 
-test: ## cargo test --workspace, then test-interop and test-driver
-	$(CARGO) test --workspace --no-fail-fast
+test: ## cargo test --workspace as a user without root, then test-interop and test-driver
+	$(CARGO) --config "$(USER_RUNNER)" test --workspace --no-fail-fast
 	$(MAKE) test-interop test-driver
 
-test-interop: ## the tests with Dovecot 2.3 and 2.4, Postfix, clients and the browser
+# Only as root can the relay's tests count on io_uring.
+test-interop: ## the tests with Dovecot 2.3 and 2.4, Postfix, clients and the browser, and others that need root
 	sh tests/setup.sh
-	$(SELECT) && $(NEXTEST) -E "$$selected and $(INTEROP)"
+	$(SELECT) && $(NEXTEST) -E "$$selected and ($(INTEROP) | $(AS_ROOT) | ($(BY_DRIVER)) - ($(WAITING)))"
 
 test-driver: ## the relay's tests again, by epoll
 	tests/without_io_uring.py $(NEXTEST) -E '($(BY_DRIVER)) - ($(WAITING))'
@@ -123,9 +126,6 @@ deny: ## licences, duplicate versions and sources of the dependencies
 	$(CARGO) deny --workspace check bans licenses sources
 
 ## Longer runs of the same tests
-
-test-without-root: ## cargo test --workspace as a user without root, on this checkout's build; as root
-	$(CARGO) --config "$(USER_RUNNER)" test --workspace --no-fail-fast
 
 # One part of four: make test-all PART=1/4
 test-all: ## all tests, with the controls and all pairs of Dovecot's versions; as root

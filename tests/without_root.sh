@@ -1,5 +1,5 @@
 #!/bin/sh
-# Runs a test as a user without root, as the README's readers do. `make test-without-root` makes it the runner:
+# Runs a test as a user without root, as the README's readers do. `make test` makes this cargo's runner:
 #
 #   tests/without_root.sh TEST ARGUMENT...
 #
