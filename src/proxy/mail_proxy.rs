@@ -156,6 +156,12 @@ impl MailProxy {
         }
     }
 
+    /// See [`homing_core::ring::BackendConnections::has_connections_at`].
+    pub fn has_connections_at(&self, backend: BackendId) -> bool {
+        // In the order in which a connection passes these places.
+        self.registry.has_connections_at(backend) || self.unclosed.has_overdue_at(backend)
+    }
+
     /// The digest of the aliases in force, and since when they are. `None`: no mail is served.
     pub fn aliases(&self) -> Option<(u64, Mono)> {
         let naming = self.registry.sessions.naming();

@@ -23,7 +23,7 @@ use crate::size::calm_options;
 use crate::trace::say;
 use crate::upgrades::Transferred;
 use crate::world::World;
-use crate::{Outcome, finish, number, run_all};
+use crate::{Outcome, finish, number, run_all, sample};
 
 const ONE_SEED: &str = "HOMING_SIM_EVIDENCE_SEED";
 const BACKENDS: usize = 3;
@@ -197,6 +197,18 @@ impl Scene<'_> {
         assert_eq!(self.site.command(&drain), Some(Answer::Done));
     }
 
+    /// Returns the flush that completes `backend disable` for the user's backend.
+    fn disable_all_backends(&mut self) -> Request {
+        for backend in (0..BACKENDS).map(backend_ip) {
+            let down = Request::Command(TierCommand::Down(backend));
+            assert_eq!(self.site.command(&down), Some(Answer::Done));
+        }
+        Request::ResetUsers {
+            backend: Some(self.backend),
+            max: None,
+        }
+    }
+
     fn drain_state(&mut self) -> DrainState {
         let process = self.site.world.nodes[0].process.as_ref().unwrap();
         process.ring.drains()[0].state
@@ -346,14 +358,7 @@ fn the_last_backend_forgets_its_users_only_when_it_has_closed_their_connections(
         let mut scene = Scene::new(&mut world, false);
         scene.neighbour();
         (scene.site.world.processes.stuck).extend(is_stuck.then_some(scene.user));
-        for backend in (0..BACKENDS).map(backend_ip) {
-            let down = Request::Command(TierCommand::Down(backend));
-            assert_eq!(scene.site.command(&down), Some(Answer::Done));
-        }
-        let flush = Request::ResetUsers {
-            backend: Some(scene.backend),
-            max: None,
-        };
+        let flush = scene.disable_all_backends();
         if is_stuck {
             let answer = scene.site.command(&flush);
             assert!(matches!(obstacle(answer), Obstacle::Overdue(_)));
@@ -371,6 +376,68 @@ fn the_last_backend_forgets_its_users_only_when_it_has_closed_their_connections(
         }
         assert_eq!(scene.site.command(&flush), Some(Answer::Done));
         assert_eq!(scene.site.world.known_at(0, scene.user), None);
+    }
+}
+
+#[test]
+fn the_last_backend_keeps_a_user_who_logs_in_again_at_a_proxy_that_is_cut_off() {
+    let mut logins = 0;
+    // The cut comes at each stage of the flush.
+    for delay in (0..30).map(|step| step * step * MS) {
+        let mut world = world(3, 1, false, |_| {});
+        let mut scene = Scene::new(&mut world, false);
+        let (flush, user) = (scene.disable_all_backends(), scene.user);
+        let world = &mut *scene.site.world;
+        world.ask(0, &flush);
+        world.run_until(world.now + delay);
+        world.isolate(2);
+        scene.site.wait(6 * SECOND);
+        let world = &mut *scene.site.world;
+        let hash = UserHash(world.users[user].hash);
+        if world.known_at(0, user).is_none() || world.login_goes_to(2, hash).is_none() {
+            continue;
+        }
+        logins += 1;
+        world.open_lasting_session(2, user);
+        world.processes.stuck.insert(user);
+        world.blocked.clear();
+        scene.site.wait(2 * MINUTE);
+        assert!(scene.site.world.known_at(0, user).is_some(), "{delay}");
+    }
+    assert!(logins > 0);
+}
+
+#[test]
+fn only_the_flush_of_a_disabled_backend_forgets_users_at_a_lone_proxy() {
+    let mut world = world(1, 1, false, |_| {});
+    let mut scene = Scene::new(&mut world, false);
+    (0..BACKENDS).for_each(|backend| scene.set_weight(backend_ip(backend), 0));
+    let flush = Request::ResetUsers {
+        backend: Some(scene.backend),
+        max: None,
+    };
+    assert_eq!(scene.site.command(&flush), Some(Answer::Done));
+    assert!(!scene.has_left(scene.user));
+}
+
+#[test]
+fn the_last_backend_of_a_large_ring_forgets_many_users() {
+    // The last has more users than one batch of kicks.
+    let sizes = [(7, 100), (25, 300), (3, 12_000)];
+    for (proxies, users) in sample(3).map(|size| sizes[size as usize]) {
+        let mut world = world(proxies, 1, false, |_| {});
+        let mut scene = Scene::new(&mut world, false);
+        let users = Vec::from_iter((0..users).map(|_| scene.neighbour()));
+        scene.site.wait(5 * SECOND);
+        scene.disable_all_backends();
+        let flush = Request::ResetUsers {
+            backend: Some(scene.backend),
+            max: Some(1000),
+        };
+        assert_eq!(scene.site.command(&flush), Some(Answer::Done));
+        let world = &*scene.site.world;
+        let is_known = |&user: &usize| world.known_at(proxies - 1, user).is_some();
+        assert!(!users.iter().any(is_known));
     }
 }
 
@@ -499,6 +566,31 @@ fn users_whom_a_lost_proxy_has_not_announced_keep_their_backends_through_changes
             scene.site.wait(2 * SECOND);
             assert!(scene.displaced(&users) > 0 && !scene.has_held_hash_ring());
         }
+    }
+}
+
+#[test]
+fn unannounced_users_keep_their_backends_if_their_proxy_returns_early_without_its_state() {
+    for is_lost in [true, false] {
+        let mut world = world(3, 1, false, |_| {});
+        let mut scene = Scene::new(&mut world, false);
+        let users = scene.unannounced_users();
+        scene.site.wait(11 * SECOND);
+        scene.set_weight(backend_ip(0), 500);
+        scene.site.wait(2 * SECOND);
+        if is_lost {
+            scene.site.world.stop(2, true);
+            scene.site.threads.lose_files(scene.site.world);
+            scene.site.world.nodes[2].records_file = None;
+        }
+        scene.site.mend_all();
+        for _ in 0..4 * 60 {
+            scene.site.wait(250 * MS);
+            let mut places = users.iter().zip(scene.places(&users));
+            assert!(places.all(|((_, before), now)| now.is_none_or(|now| now == *before)));
+        }
+        assert_eq!(scene.displaced(&users), 0);
+        assert_eq!(scene.has_held_hash_ring(), is_lost);
     }
 }
 
@@ -731,7 +823,9 @@ impl Site<'_> {
             return world.ask(n, &Request::Command(command));
         }
         say!(world, "[{n}] is lost with new users");
-        world.nodes[n].memory = Some(crate::past::save(world, n));
+        // Another proxy must then know its weights.
+        let has_state = !world.now.is_multiple_of(3);
+        world.nodes[n].memory = has_state.then(|| crate::past::save(world, n));
         world.isolate(n);
         for _ in 0..4 {
             let user = stranger(world);

@@ -122,6 +122,12 @@ impl BackendConnections for SimTable {
         }
     }
 
+    fn has_connections_at(&self, backend: BackendId) -> bool {
+        let open = self.registry.connections.values().map(|it| it.backend);
+        let overdue = self.unclosed.overdue.iter().map(|it| it.1);
+        open.chain(overdue).any(|at| at == backend)
+    }
+
     fn take_given_up(&mut self, with_overdue: bool) -> Vec<GivenUpConnection> {
         let overdue = self.unclosed.overdue.iter().filter(|_| with_overdue);
         let mut all = Vec::from_iter(overdue.map(|&(user, backend)| given_up(user, backend)));

@@ -76,6 +76,10 @@ impl BackendConnections for SharedTable {
         self.mail.open_connections(user, backend)
     }
 
+    fn has_connections_at(&self, backend: BackendId) -> bool {
+        self.mail.has_connections_at(backend)
+    }
+
     fn take_given_up(&mut self, with_overdue: bool) -> Vec<GivenUpConnection> {
         self.mail.unclosed.take_given_up(with_overdue)
     }

@@ -95,6 +95,13 @@ impl GivenUp {
         first.is_some_and(|(found, _)| found.backend == backend)
     }
 
+    /// The users whom the records of a backend name.
+    pub fn users_at(&self, backend: BackendId) -> impl Iterator<Item = UserHash> {
+        let keys = self.from(backend, None).map(|(key, _)| key);
+        let own = keys.take_while(move |key| key.backend == backend);
+        own.filter_map(|key| key.user)
+    }
+
     /// The record by which a lost proxy may have left processes at a backend.
     pub fn of_lost_proxy(&self, backend: BackendId) -> Option<(Connections, &Record)> {
         let connections = Connections {

@@ -84,6 +84,11 @@ impl UnclosedConnections {
         })
     }
 
+    /// Whether any connection to a backend is overdue.
+    pub fn has_overdue_at(&self, backend: BackendId) -> bool {
+        self.overdue.lock().keys().any(|key| key.0 == backend)
+    }
+
     /// Nobody can see the close of a session's connection any more. Call it before the session is dropped.
     pub(crate) fn give_up(&self, session: &LiveSession, doubt: Doubt) {
         let about = &session.about;

@@ -22,6 +22,10 @@ pub struct EndedSessions {
     pub spared: usize,
 }
 
+fn is_placed_at(live: &LiveSession, backend: BackendId) -> bool {
+    live.about.backend == backend && live.about.tag.is_some()
+}
+
 impl Registry {
     /// Ends the sessions and logins that the ring means, and returns them. The kick is complete when they are gone.
     pub fn kick(&self, kick: &Kick) -> Vec<Weak<LiveSession>> {
@@ -86,11 +90,18 @@ impl Registry {
 
     /// Whether a user whom the ring has placed has a login, session or task at a backend.
     pub(crate) fn has_connection(&self, user: UserHash, backend: BackendId) -> bool {
-        let is_there =
-            |live: &LiveSession| live.about.backend == backend && live.about.tag.is_some();
+        let is_there = |live: &LiveSession| is_placed_at(live, backend);
         // A login has its session before it leaves their list.
         let has_login = self.logins.of(Some(user)).iter().any(|it| is_there(it));
         !keeps_moved_sessions() && (has_login || self.sessions.has(user, is_there))
+    }
+
+    /// Whether [`Registry::has_connection`] holds for any user.
+    pub(crate) fn has_connections_at(&self, backend: BackendId) -> bool {
+        let logins = self.logins.of(None);
+        let sessions = self.sessions.at_backend(Some(backend));
+        let mut all = logins.iter().chain(&sessions);
+        !keeps_moved_sessions() && all.any(|live| is_placed_at(live, backend))
     }
 
     /// Counts [`Registry::meant_by`]. Sessions that the other process of an upgrade has not listed yet count as one.

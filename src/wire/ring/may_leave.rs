@@ -26,7 +26,8 @@ pub struct MayLeave {
     pub is_unsupported: bool,
     /// The sum of the fingerprints of the proxies that have answered, and may have connections.
     pub signatures: u32,
-    /// At most [`MAX_MAY_LEAVE`] users, each with the worst that a proxy so far has said.
+    /// At most [`MAX_MAY_LEAVE`] users, each with the worst that a proxy so far has said. Without any the line asks for
+    /// all users of the backend, and a proxy with a connection there does not sign.
     pub users: Vec<(Hash, Closure)>,
     /// The first connection that is [`Closure::Overdue`].
     pub example: Option<Task>,

@@ -74,6 +74,10 @@ impl BackendConnections for Users {
         OpenConnections::None
     }
 
+    fn has_connections_at(&self, _: BackendId) -> bool {
+        false
+    }
+
     fn take_given_up(&mut self, _: bool) -> Vec<GivenUpConnection> {
         Vec::new()
     }

@@ -14,6 +14,7 @@ use std::time::Duration;
 use crate::registry::EndSessions;
 use crate::ring::driver::{LocalProxy, Output, Table};
 use crate::ring::mesh::Mesh;
+use crate::ring::moves::gates::CLOSED_FOR;
 use crate::ring::tier::TierState;
 use crate::ring::timers::Timer;
 use crate::{Mono, UserHash, UserKey};
@@ -123,13 +124,28 @@ impl Evacuations {
         if known.is_some_and(|known| known.mover < mover && now < known.expires) {
             return;
         }
-        let expires = now + LIFETIME;
+        let expires = (now + LIFETIME).max(known.map_or(now, |known| known.expires));
         self.by_backend
             .insert(backend, Evacuation { mover, expires });
         tier.show_evacuating(backend, true);
         tier.mesh
             .timers_mut()
             .start(Timer::Evacuations, now + REPEAT_INTERVAL);
+    }
+
+    /// Holds up the backend's logins for as long as a user's gate would, if they wait already. Returns whether they do.
+    pub fn prolong<T: Table>(
+        &mut self,
+        backend: BackendId,
+        tier: &mut TierState,
+        table: &mut T,
+    ) -> bool {
+        let Some(evacuation) = self.by_backend.get_mut(&backend) else {
+            return false;
+        };
+        evacuation.expires = tier.now().mono + CLOSED_FOR;
+        tier.refresh(table);
+        tier.backends().find(backend).is_some_and(|it| it.down)
     }
 
     /// Ends the evacuations that nobody has repeated, and has the lookups that still wait ask again.

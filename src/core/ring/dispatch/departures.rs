@@ -27,6 +27,9 @@ impl Ring {
         {
             self.moves.cancel_departures();
         }
+        for question in self.flushes.last_questions(&mut self.tier) {
+            self.pass_on_may_leave(question, table);
+        }
         for _ in 0..ROUNDS_AT_ONCE {
             for question in self.moves.departures_mut().questions(&mut self.tier) {
                 self.pass_on_may_leave(question, table);
@@ -123,8 +126,14 @@ impl Ring {
         let known = tier.backends().find(question.backend);
         let tag = known.map(|backend| backend.tag);
         let is_sure = tag.is_some() && signature.is_some() && table.proxy().knows_all_tasks();
-        question.signatures = question.signatures.wrapping_add(signature.unwrap_or(0));
         let (backend, asker) = (question.backend, question.asker);
+        // A line without users asks for all, and only a proxy without a connection signs it.
+        let signs = !question.users.is_empty()
+            || self.evacuations.prolong(backend, tier, table)
+                && is_sure
+                && !table.proxy().has_connections_at(backend);
+        let signature = signature.filter(|_| signs).unwrap_or(0);
+        question.signatures = question.signatures.wrapping_add(signature);
         for (hash, closure) in &mut question.users {
             let user = UserHash(hash.get());
             match tag.map(|tag| UserKey { tag, hash: user }) {
@@ -156,6 +165,9 @@ impl Ring {
             .advance(&mut self.records, &mut self.tier, table);
         let may_move = self.may_begin_move();
         let (evidence, tier) = (&self.evidence, &mut self.tier);
+        if answer.users.is_empty() {
+            return self.flushes.last_question_is_home(answer, may_move, tier);
+        }
         let departures = self.moves.departures_mut();
         departures.answered(answer, may_move, evidence, tier, table.proxy());
     }

@@ -48,6 +48,9 @@ pub trait BackendConnections {
     /// missing here was closed, or is in the next [`BackendConnections::take_given_up`].
     fn open_connections(&self, user: UserHash, backend: BackendId) -> OpenConnections;
 
+    /// Whether any user has [`BackendConnections::open_connections`] at a backend.
+    fn has_connections_at(&self, backend: BackendId) -> bool;
+
     /// The connections that were given up since the last call. `with_overdue`: also those that are still open, since this
     /// process is about to end.
     fn take_given_up(&mut self, with_overdue: bool) -> Vec<GivenUpConnection>;

@@ -24,7 +24,7 @@ use homing_wire::identity::BackendId;
 use homing_wire::ring::{Closure, Hash, MAX_MAY_LEAVE, MayLeave};
 
 /// An answer counts for this long from its question. Proxies hold up logins for 5 s: the rest is for USER-MOVE.
-const VALID_FOR: Duration = Duration::from_secs(3);
+pub(crate) const VALID_FOR: Duration = Duration::from_secs(3);
 /// The pause between two questions is half the time in the stage so far, within these limits. A sound backend closes
 /// within milliseconds.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(5);
@@ -257,21 +257,7 @@ impl Departures {
         let mut questions = Vec::new();
         for ((backend, closes), users) in groups {
             for users in Vec::from_iter(users).chunks(MAX_MAY_LEAVE) {
-                let subject = MayLeaveSubject {
-                    users: users.to_vec(),
-                };
-                let hashes = users.iter().filter_map(|key| Hash::new(key.hash.0));
-                questions.push(MayLeave {
-                    asker: tier.mesh.me(),
-                    number: tier.questions.may_leave.open(subject, now),
-                    hops: 0,
-                    backend,
-                    closes,
-                    is_unsupported: false,
-                    signatures: 0,
-                    users: hashes.map(|hash| (hash, Closure::Free)).collect(),
-                    example: None,
-                });
+                questions.push(question(backend, closes, users, tier));
             }
         }
         questions
@@ -366,6 +352,31 @@ impl Departures {
             single: departure.single,
             verdict,
         });
+    }
+}
+
+/// Opens a question, and returns its line.
+pub(crate) fn question(
+    backend: BackendId,
+    closes: bool,
+    users: &[UserKey],
+    tier: &mut TierState,
+) -> MayLeave {
+    let now = tier.now().mono;
+    let subject = MayLeaveSubject {
+        users: users.to_vec(),
+    };
+    let hashes = users.iter().filter_map(|key| Hash::new(key.hash.0));
+    MayLeave {
+        asker: tier.mesh.me(),
+        number: tier.questions.may_leave.open(subject, now),
+        hops: 0,
+        backend,
+        closes,
+        is_unsupported: false,
+        signatures: 0,
+        users: hashes.map(|hash| (hash, Closure::Free)).collect(),
+        example: None,
     }
 }
 

@@ -7,7 +7,7 @@ use crate::{Mono, UserKey};
 use homing_wire::ring::MemberId;
 
 /// How long a MAY-LEAVE holds up logins. Its asker announces the move within 3 s, asks again, or has gone.
-const CLOSED_FOR: Duration = Duration::from_secs(5);
+pub(crate) const CLOSED_FOR: Duration = Duration::from_secs(5);
 
 /// The closed gates. A user's entry is marked as killing while she has one.
 #[derive(Debug, Default)]

@@ -25,7 +25,7 @@ use homing_wire::ring::{Broadcast, Command, Hash, MemberId, Origin};
 use homing_wire::time::nanos;
 
 pub(crate) mod departures;
-mod gates;
+pub(crate) mod gates;
 mod held;
 pub(crate) mod leaving;
 mod log;

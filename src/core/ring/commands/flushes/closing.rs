@@ -1,20 +1,24 @@
-//! With fencing: how a flush closes a backend that is down, if no other one can take its users
+//! With `director_fencing`: how a flush closes a backend that is down, if no other one can take its users
 //! (docs/protocol/ring-extensions.md, closing the last backend).
 //!
 //! Users who stay in the table log in there again. Forgotten ones are placed without a wait for their sessions.
-//! So the flush kicks them, and forgets them only when all may leave, and each proxy has confirmed the kicks or has lost
-//! its lease. A user may have logged in meanwhile, so the kicks are repeated behind HOST-FLUSH, and confirmed once more.
+//! So the flush kicks them, and forgets them only when all may leave, each proxy has confirmed the kicks or has lost its
+//! lease, and a [`LastCheck`] has found no connection. Some proxies cannot answer that, so the kicks are repeated behind
+//! HOST-FLUSH, and confirmed once more.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::last_check::LastCheck;
 use super::{BackendFlush, Findings, MAX_STRANDED, add_late_users, kick_everywhere};
+use crate::evidence::Obstacle;
 use crate::ring::backends::{BackendLines, Fate};
 use crate::ring::commands::mover::Mover;
 use crate::ring::driver::{Table, Ticket};
 use crate::ring::evidence;
 use crate::ring::leases::{Barrier, FENCED_AFTER, Renewal, RollOutcome, Rule};
 use crate::ring::mesh::Mesh;
+use crate::ring::moves::leaving::still_on;
 use crate::ring::tier::TierState;
 use crate::ring::timers::Timer;
 use crate::{UserHash, UserKey};
@@ -37,6 +41,7 @@ pub(super) struct Closing {
     reached: BTreeSet<Fingerprint>,
     /// The kicks must be sent again, since a confirmation would not cover all sessions.
     is_outdated: bool,
+    pub last_check: LastCheck,
 }
 
 impl Closing {
@@ -54,7 +59,24 @@ impl Closing {
             first_roll_call: start.first_roll_call,
             reached: BTreeSet::new(),
             is_outdated: false,
+            last_check: LastCheck::Unasked,
         }
+    }
+
+    /// A proxy without a ring has nobody to wait for.
+    fn is_confirmed(&self, tier: &TierState) -> bool {
+        (self.barrier.is_clear() || !tier.has_fencing()) && !self.is_outdated
+    }
+
+    /// What the records have against forgetting the users of the backend.
+    fn obstacle<T: Table>(&self, backend: BackendId, mover: &mut Mover<'_, T>) -> Option<Obstacle> {
+        let (evidence, tag) = (mover.evidence, mover.tier.backends().find(backend)?.tag);
+        // The list lacks users beyond `MAX_STRANDED`, and those who have come since.
+        let named = evidence.given_up().users_at(backend).find(|&hash| {
+            still_on(backend, UserKey { tag, hash }, mover.tier, mover.table).is_some()
+        });
+        let user = named.or(self.users.first().copied())?;
+        Some(evidence.obstacle(user, backend, mover.tier.now().mono)?.0)
     }
 
     pub fn roll_call_is_home(&mut self, outcome: &RollOutcome, renewal: Renewal, mesh: &Mesh) {
@@ -73,13 +95,8 @@ impl Closing {
 }
 
 impl BackendFlush {
-    /// Whether the flush is to close this backend.
+    /// Whether the flush is to close this backend. Its users' logins wait meanwhile.
     pub(super) fn closes(&self, backend: BackendId, tier: &TierState) -> bool {
-        tier.has_fencing() && self.locks_out(backend, tier)
-    }
-
-    /// Whether the logins of stranded users wait, so that none begins a session after her departure.
-    pub(super) fn bars_logins(&self, backend: BackendId, tier: &TierState) -> bool {
         tier.requires_evidence() && self.locks_out(backend, tier)
     }
 
@@ -101,8 +118,7 @@ impl BackendFlush {
         backend: BackendId,
         mover: &mut Mover<'_, T>,
     ) {
-        let forgets = self.closes(backend, mover.tier) || !mover.tier.has_fencing();
-        if forgets && evidence::is_required(backend, mover.tier) {
+        if self.closes(backend, mover.tier) && evidence::is_required(backend, mover.tier) {
             let departures = mover.moves.departures_mut();
             departures.begin(key, backend, None, mover.tier);
             self.holding.follow(key, departures);
@@ -145,17 +161,17 @@ impl BackendFlush {
             return false;
         }
         closing.is_outdated |= self.findings.has_missed_announcement && !closing.has_forgotten;
-        let is_confirmed = closing.barrier.is_clear() && !closing.is_outdated;
+        let is_confirmed = closing.is_confirmed(mover.tier);
         if is_confirmed && closing.has_forgotten {
             return false;
         }
         let now = mover.tier.now().mono;
         // A forgotten user would get any backend that comes up.
-        let mut users = closing.users.iter().filter(|_| is_confirmed);
-        let kept = users.find_map(|&user| mover.evidence.obstacle(user, backend, now));
+        let kept = is_confirmed.then(|| closing.obstacle(backend, mover));
+        let kept = kept.flatten();
         if kept.is_some() || deadline <= now {
             match kept {
-                Some((obstacle, _)) => self.holding.add_all(backend, closing.users.len(), obstacle),
+                Some(obstacle) => self.holding.add_all(backend, closing.users.len(), obstacle),
                 None => self.unconfirmed = Some(backend),
             }
             self.not_emptied.push(backend);
@@ -166,19 +182,35 @@ impl BackendFlush {
         if closing.is_outdated {
             self.findings.has_missed_announcement = true;
             self.begin_closing(closing.users, backend, mover);
-        } else if is_confirmed {
-            let tier = &mut *mover.tier;
-            add_late_users(&mut closing.users, backend, tier, mover.table);
-            // The kicks come before SYNC, after which the users may be placed again.
-            tier.begin_batch();
-            lines.drop_backend(backend, Fate::Emptied, None, None, tier);
-            self.closing = Some(Closing::kick(closing.users, true, tier));
-            tier.end_batch();
-        } else {
+        } else if !is_confirmed {
             self.closing = Some(closing);
+        } else {
+            match closing.last_check.advance(backend, mover.tier) {
+                None => self.closing = Some(closing),
+                Some(true) => self.forget(closing.users, backend, lines, mover),
+                Some(false) => self.begin_closing(closing.users, backend, mover),
+            }
         }
         let timers = mover.tier.mesh.timers_mut();
         timers.advance(Timer::Flushes, deadline);
         self.closing.is_some()
+    }
+
+    fn forget<T: Table>(
+        &mut self,
+        mut users: Vec<UserHash>,
+        backend: BackendId,
+        lines: &mut BackendLines,
+        mover: &mut Mover<'_, T>,
+    ) {
+        let (now, tier) = (mover.tier.now().mono, &mut *mover.tier);
+        add_late_users(&mut users, backend, tier, mover.table);
+        // The kicks come before SYNC, after which the users may be placed again.
+        tier.begin_batch();
+        lines.drop_backend(backend, Fate::Emptied, None, None, tier);
+        self.closing = Some(Closing::kick(users, true, tier));
+        tier.end_batch();
+        // Without a ring no roll call brings the next turn.
+        tier.mesh.timers_mut().advance(Timer::Flushes, now);
     }
 }

@@ -159,8 +159,7 @@ impl BackendFlush {
         let served = tier.served_tags();
         self.evacuated(tier).filter(move |&backend| {
             let known = tier.backends().find(backend);
-            known.is_some_and(|known| served.contains(&known.tag))
-                || self.bars_logins(backend, tier)
+            known.is_some_and(|known| served.contains(&known.tag)) || self.closes(backend, tier)
         })
     }
 
@@ -168,7 +167,7 @@ impl BackendFlush {
     fn is_slow(&self, tier: &TierState) -> bool {
         let mut backends = self.evacuated(tier);
         let first = backends.next();
-        first.is_some_and(|first| self.bars_logins(first, tier)) || backends.next().is_some()
+        first.is_some_and(|first| self.closes(first, tier)) || backends.next().is_some()
     }
 
     /// Whether `max_moves` binds waiting users too. Thousands of flush scripts would time out in their queue.

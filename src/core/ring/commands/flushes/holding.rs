@@ -147,11 +147,7 @@ impl BackendFlush {
             return false;
         }
         self.holding = Holding::default();
-        let next = tier.now().mono + RETRY_PAUSE;
-        self.pause = Some(FlushPause {
-            earliest: next,
-            latest: next,
-        });
+        self.pause = Some(FlushPause::until(tier.now().mono + RETRY_PAUSE));
         true
     }
 }

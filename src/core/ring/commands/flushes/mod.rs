@@ -32,6 +32,7 @@ use homing_wire::upgrade_state::{FlushPace, GracefulAction, WaitingCommand};
 mod closing;
 mod evacuating;
 mod holding;
+mod last_check;
 mod pacing;
 
 use closing::Closing;
@@ -241,6 +242,15 @@ impl Flushes {
 struct FlushPause {
     earliest: Mono,
     latest: Mono,
+}
+
+impl FlushPause {
+    fn until(end: Mono) -> FlushPause {
+        FlushPause {
+            earliest: end,
+            latest: end,
+        }
+    }
 }
 
 /// What the passes through the shards have found at the present backend.
@@ -638,10 +648,7 @@ impl BackendFlush {
         if std::mem::take(&mut self.has_active_users) {
             self.yields = true;
             let next = tier.now().mono + self.pause_between_passes();
-            self.pause = Some(FlushPause {
-                earliest: next,
-                latest: next,
-            });
+            self.pause = Some(FlushPause::until(next));
             return;
         }
         let mut stranded = std::mem::take(&mut self.stranded);
@@ -653,18 +660,18 @@ impl BackendFlush {
         let plan = Plan::Flush(self.ticket, backend);
         let staying = mover.task_waits.get(plan).map_or(0, Waitlist::staying);
         // HOST-FLUSH forgets all users, and the earlier places of new ones.
-        let may_forget = of_new_users.is_none() && !self.holding.has_held_users();
-        let may_close = may_forget && self.unconfirmed.is_none();
+        let may_close =
+            of_new_users.is_none() && !self.holding.has_held_users() && self.unconfirmed.is_none();
         if !stranded.is_empty() && may_close && self.closes(backend, tier) {
             return self.begin_closing(stranded, backend, mover);
         }
+        // Otherwise the users stay: one who is forgotten would be placed again without waiting for her sessions or tasks.
+        let forgets_at_once = !tier.requires_evidence() && staying == 0;
         if !stranded.is_empty() {
             // The kicks come behind HOST-FLUSH, or new sessions would be left behind. They come before SYNC, after which
             // the users may be placed again.
             tier.begin_batch();
-            // With fencing the users stay: one that is forgotten would be placed again without waiting for its sessions.
-            // The same holds for a user with a task.
-            if !tier.has_fencing() && staying == 0 && may_forget {
+            if forgets_at_once {
                 add_late_users(&mut stranded, backend, tier, mover.table);
                 lines.drop_backend(backend, Fate::Emptied, None, None, tier);
             }
@@ -681,7 +688,7 @@ impl BackendFlush {
             self.holding.add_new_users(backend, obstacle);
         }
         if !self.tries_again(tier) {
-            if staying == 0 && may_forget && self.must_note_closing(backend, tier) {
+            if forgets_at_once && self.must_note_closing(backend, tier) {
                 lines.drop_backend(backend, Fate::Emptied, None, None, tier);
             }
             self.findings = Findings::default();
@@ -702,9 +709,7 @@ impl BackendFlush {
     /// there, and only the time of that flush makes it forget them. With fencing it forgets them with its lease.
     fn must_note_closing(&self, backend: BackendId, tier: &TierState) -> bool {
         let known = tier.backends().find(backend);
-        !tier.has_fencing()
-            && self.locks_out(backend, tier)
-            && known.is_some_and(|known| !known.is_closed())
+        self.locks_out(backend, tier) && known.is_some_and(|known| !known.is_closed())
     }
 
     /// Whether somebody may have come to a backend that must be empty since it was looked through: by a move, a
