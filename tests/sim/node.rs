@@ -389,6 +389,7 @@ impl Process {
         let mut ring = Ring::new(proxy, me, others, limits, now).unwrap();
         if let Some(memory) = memory {
             ring.recall_backends(&memory.backends, memory.gone.clone(), memory.clocks_differ);
+            ring.recall_weights(&memory.backends);
         }
         if options.fencing {
             ring.enable_fencing();

@@ -242,9 +242,15 @@ impl Ring {
         gone: Vec<(BackendId, Wall)>,
         clocks_differed: bool,
     ) {
-        self.evidence.serving.recall_weights(&self.tier);
         self.backend_lines
             .remember(backends, gone, clocks_differed, &mut self.tier);
+    }
+
+    /// The process before has placed users by these saved backends. Before [`Input::Start`].
+    pub fn recall_weights(&mut self, backends: &[SavedBackend]) {
+        let usable = backends.iter().filter(|it| !it.down && it.weight > 0);
+        let weights = usable.map(|it| (it.id, it.weight)).collect();
+        self.evidence.serving.recall_weights(weights);
     }
 
     /// Takes the [`Snapshot::partner`] that was saved, which must have been among the `others` of [`Ring::new`]. After

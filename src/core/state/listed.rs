@@ -84,7 +84,7 @@ pub fn follow(
         let Some(at) = backends.iter().position(|it| it.id == gone.backend) else {
             continue;
         };
-        if needs_drain(gone) && after.iter().any(|it| it.tag == gone.tag) {
+        if needs_drain(gone) {
             let known = &mut backends[at];
             known.stamps.ordered = CoarseStamp::after(known.stamps.ordered, now).0;
             changes.push(Change::Drained(known.id, std::mem::take(&mut known.weight)));

@@ -7,13 +7,14 @@
 //! | [`ring`], `admin`, [`http`] | what the ring, admin and HTTP listeners need of the configuration |
 //! | `waiting` | waits for DNS and for this machine's addresses |
 //! | `adopted` | descriptors that systemd hands over |
-//! | `state` | the state on disk |
+//! | `state`, `edited_backends` | the state on disk, and what a lone proxy's settings change in it |
 //! | [`log`], `log_filter` | where the log goes |
 //! | [`faults`] | what is wrong beyond the text of the configuration |
 
 pub(crate) mod admin;
 mod adopted;
 pub mod direct;
+mod edited_backends;
 pub mod faults;
 pub mod http;
 pub mod log;

@@ -38,6 +38,8 @@ pub struct SavedRing {
     pub clocks_differed: bool,
     /// The other proxy of two, which may have been serving as a half.
     pub partner: Option<MemberId>,
+    /// The saved backends without the edits of the settings. The process before has placed users by these.
+    pub unedited: Vec<SavedBackend>,
     /// Backends that were being drained.
     pub drains: Vec<Drain>,
     /// Suspended users, and tags that had failed over.
@@ -142,6 +144,7 @@ pub fn build(settings: &homing_settings::Config, before: SavedRing) -> Result<Ri
     }
     if let Some(gone) = gone {
         ring.recall_backends(&before.backends, gone, before.clocks_differed);
+        ring.recall_weights(&before.unedited);
         ring.recall_drains(&before.drains);
     }
     for member in &before.members {

@@ -229,7 +229,7 @@ fn start(
         before: None,
         map_file: faults::map_file(&settings)?,
         config_file: args.file.clone(),
-        succession: Some(succession(&settings, &args.file)?),
+        succession: Some(succession(kept.head(&settings), &args.file)?),
         master: None,
         handed,
     };

@@ -4,12 +4,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use super::edited_backends::{self, Start};
 use super::faults::{self, WITHOUT_STATE};
-use super::ring::{SavedRing, own_id};
+use super::ring::SavedRing;
 use crate::preflight::Refused;
 use homing_cluster::state::{self, SavedUsers, Setup, Unread};
 use homing_core::Wall;
-use homing_core::state::{Change, Head, Listed, Saved, SavedBackend, follow};
+use homing_core::state::{Change, Head, Listed, Saved, SavedBackend};
 use homing_core::words::counted;
 use homing_os::privileges::Account;
 use homing_os::store::{DefaultFolder, FileKind};
@@ -32,6 +33,8 @@ pub(super) struct SavedState {
     pub(super) marks: Vec<MarkLine>,
     /// How the state is written from now on.
     pub(super) setup: Option<Setup>,
+    /// See [`edited_backends::Edits::deleted`].
+    deleted: Vec<Listed>,
 }
 
 /// Reads the file of the settings. Whatever is wrong with it is logged, and no reason not to start.
@@ -53,37 +56,38 @@ pub(super) fn recall(settings: &Config) -> SavedState {
     if let Some(saved) = &saved {
         tell(settings, saved);
     }
-    kept(settings, saved)
+    kept(settings, saved, Start::Restart)
 }
 
 /// What a start has of a file, or of the proxy that it takes over from.
-pub(super) fn kept(settings: &Config, saved: Option<Saved>) -> SavedState {
+pub(super) fn kept(settings: &Config, saved: Option<Saved>, start: Start) -> SavedState {
     let settled = Arc::new(AtomicBool::new(saved.is_none()));
+    let partner = saved.as_ref().and_then(|saved| saved.head.partner);
+    let state = saved.map(|saved| take(settings, saved, start, Arc::clone(&settled)));
+    let state = state.unwrap_or_default();
     let setup = settings.state_store().map(|store| Setup {
         store,
         head: Head {
-            partner: saved.as_ref().and_then(|saved| saved.head.partner),
-            ..head(settings)
+            partner,
+            ..state.head(settings)
         },
-        settled: Arc::clone(&settled),
+        settled,
     });
-    let state = saved.map(|saved| take(settings, saved, settled));
-    SavedState {
-        setup,
-        ..state.unwrap_or_default()
-    }
+    SavedState { setup, ..state }
 }
 
-/// The settings that say what saved users mean.
-pub(super) fn head(settings: &Config) -> Head {
-    Head {
-        created: clock::wall(),
-        expire_secs: settings.director_user_expire,
-        username_hash: settings.director_username_hash.clone(),
-        master_user_separator: settings.auth_master_user_separator,
-        listed: Some(listed(settings)),
-        clocks_differ: false,
-        partner: None,
+impl SavedState {
+    /// The settings that say what saved users mean.
+    pub(super) fn head(&self, settings: &Config) -> Head {
+        Head {
+            created: clock::wall(),
+            expire_secs: settings.director_user_expire,
+            username_hash: settings.director_username_hash.clone(),
+            master_user_separator: settings.auth_master_user_separator,
+            listed: Some([listed(settings), self.deleted.clone()].concat()),
+            clocks_differ: false,
+            partner: None,
+        }
     }
 }
 
@@ -114,41 +118,21 @@ fn tell_flushes(saved: &Saved) {
     }
 }
 
-fn take(settings: &Config, mut saved: Saved, settled: Arc<AtomicBool>) -> SavedState {
+fn take(settings: &Config, mut saved: Saved, start: Start, settled: Arc<AtomicBool>) -> SavedState {
     learn_names(settings, &saved);
     tell_flushes(&saved);
     let marks = saved.backends.iter().filter_map(|it| it.mark).collect();
     let hash = &settings.director_username_hash;
-    let expiry = u64::from(settings.director_user_expire);
-    let is_recent = saved.age(clock::wall()).is_none_or(|age| age <= expiry);
-    let mut users: Vec<(BackendId, Vec<_>)> = Vec::new();
-    match saved.misfit(hash, settings.auth_master_user_separator) {
-        Some(why) => tracing::warn!("state: its users are not used: {why}"),
-        None => {
-            let of = |(backend, its): (&SavedBackend, _)| (backend.id, its);
-            users.extend(saved.backends.iter().zip(saved.users).map(of));
-        }
+    if let Some(why) = saved.misfit(hash, settings.auth_master_user_separator) {
+        tracing::warn!("state: its users are not used: {why}");
+        saved.users.clear();
     }
-    if settings.director_servers.len() < 2 {
-        // The sides of a pair share no storage.
-        let needs_drain = |gone: &Listed| {
-            let mut pairs = settings.tags.iter().filter(|tag| tag.standby.is_some());
-            let has_users = |(id, its): &(_, Vec<_>)| *id == gone.backend && !its.is_empty();
-            settings.director_fencing
-                && is_recent
-                && users.iter().any(has_users)
-                && !pairs.any(|tag| tag.name.as_bytes() == gone.tag)
-        };
-        let listed = saved.head.listed.as_deref();
-        let changes = carry_out(settings, &mut saved.backends, listed, needs_drain);
-        let me = own_id(settings);
-        for drain in changes.iter().filter_map(|it| it.drain(me, clock::wall())) {
-            saved.drains.retain(|other| other.backend != drain.backend);
-            saved.drains.push(drain);
-        }
-        // Those of a backend with another tag are other users.
-        users.retain(|(id, _)| !changes.contains(&Change::Tag(*id)));
-    }
+    let ids = Vec::from_iter(saved.backends.iter().map(|backend| backend.id));
+    let unedited = saved.backends.clone();
+    let edits = edited_backends::apply(settings, &mut saved, start);
+    // Those of a backend with another tag are other users.
+    let users = ids.into_iter().zip(saved.users);
+    let users = Vec::from_iter(users.filter(|(id, _)| !edits.changes.contains(&Change::Tag(*id))));
     SavedState {
         ring: SavedRing {
             backends: saved.backends,
@@ -156,6 +140,7 @@ fn take(settings: &Config, mut saved: Saved, settled: Arc<AtomicBool>) -> SavedS
             clocks_differed: saved.head.clocks_differ,
             partner: saved.head.partner,
             drains: saved.drains,
+            unedited,
             ..SavedRing::default()
         },
         saved: Some(SavedUsers {
@@ -165,6 +150,7 @@ fn take(settings: &Config, mut saved: Saved, settled: Arc<AtomicBool>) -> SavedS
         }),
         marks,
         setup: None,
+        deleted: edits.deleted,
     }
 }
 
@@ -178,31 +164,6 @@ pub(super) fn listed(settings: &Config) -> Vec<Listed> {
         weight: server.weight,
     });
     listed.collect()
-}
-
-/// Without a ring nobody else says what the backends are: what was changed in the settings since they were last
-/// read is a command. In a ring that would be one for each proxy, at the time of its restart. Returns the changes.
-fn carry_out(
-    settings: &Config,
-    backends: &mut Vec<SavedBackend>,
-    before: Option<&[Listed]>,
-    needs_drain: impl Fn(&Listed) -> bool,
-) -> Vec<Change> {
-    let setting = settings.written_name(key::director_mail_servers);
-    let Some(before) = before else {
-        tracing::info!(
-            "state: the file does not say what {setting} was: the saved backends stay as they are, \
-             and changes of {setting} are carried out from the next start on"
-        );
-        return Vec::new();
-    };
-    let after = listed(settings);
-    let changes = follow(backends, (before, &after), needs_drain, clock::wall());
-    for change in &changes {
-        let change = change.text();
-        tracing::warn!("state: {setting} was changed: {change}");
-    }
-    changes
 }
 
 /// Logs what the saved state holds.
@@ -271,7 +232,10 @@ pub(super) fn differences(
         .iter()
         .filter(|backend| !(has_services && backend.id.is_named()))
         .filter(|it| servers.iter().all(|server| server.id != it.id));
-    lines.extend(added.map(|it| format!("{} had been added", it.id)));
+    lines.extend(added.map(|backend| match (backend.id, backend.weight) {
+        (id, 0) => format!("{id} gets no users (to remove it: homing backend remove {id})"),
+        (id, _) => format!("{id} had been added"),
+    }));
     for line in lines.iter().take(DIFFERENCES) {
         tracing::info!("state: not as in {setting}: {line}");
     }

@@ -5,6 +5,7 @@ use std::os::fd::AsFd;
 use std::path::Path;
 
 use super::direct::{control_source, direct, drop_privileges, override_cores, prepare, read_again};
+use super::edited_backends::Start;
 use super::log::Level;
 use super::{RunOptions, faults, state};
 use crate::certificates::CertificateLoader;
@@ -18,6 +19,7 @@ use crate::upgrade::listeners::ListenerPlan;
 use crate::upgrade::steps::missing_steps;
 use crate::upgrade::take::OldProcess;
 use homing_cluster::user_map::MapFile;
+use homing_core::state::Head;
 use homing_proxy::config::ProxyFiles;
 use homing_settings::mail::serves_mail;
 use homing_settings::{Config, Listener, Sockets};
@@ -52,7 +54,7 @@ pub(super) fn run_as_successor(
             let Listener { kind, place, .. } = plan.handed.get(at)?.clone();
             Some(Handed { kind, fd, place })
         });
-    let kept_state = state::kept(&settings, Some(saved));
+    let kept_state = state::kept(&settings, Some(saved), Start::Takeover);
     let cores = args.cores;
     let origin = Origin {
         source: control_source(None)?,
@@ -68,7 +70,7 @@ pub(super) fn run_as_successor(
         map_file,
         proxy_files,
         config_file: args.file.clone(),
-        succession: Some(succession(&settings, &args.file)?),
+        succession: Some(succession(kept_state.head(&settings), &args.file)?),
         master: None,
         handed: handed.collect(),
     };
@@ -142,10 +144,9 @@ fn refuse_missing_steps(settings: &Config, program: &Path, file: &Path) -> Resul
 }
 
 /// How another process will take over from this one.
-pub(super) fn succession(settings: &Config, file: &Path) -> Result<Succession, Refused> {
+pub(super) fn succession(head: Head, file: &Path) -> Result<Succession, Refused> {
     let program = Program::this()
         .map_err(|error| Refused::environment(format!("cannot read /proc/self/exe: {error}")))?;
-    let head = state::head(settings);
     Ok(Succession {
         program,
         head,

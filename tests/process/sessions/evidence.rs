@@ -10,6 +10,7 @@ use super::orderly_close::{
     start_session_with,
 };
 use homing_kit::standalone::client::Client;
+use homing_kit::standalone::line::Line;
 use homing_kit::standalone::wait_until;
 use homing_kit::tier::{Builder, Proxy, Tier};
 
@@ -21,6 +22,14 @@ fn backend_of(session: &TcpStream) -> String {
 
 fn is_at(tier: &Tier<(), impl Proxy>, backend: &str) -> bool {
     tier.backend(tier.backend_of(0, "ann").unwrap()) == backend
+}
+
+fn weight_of<B>(tier: &Tier<B, impl Proxy>, backend: &str) -> Option<u64> {
+    let (_, list, _) = tier.run(0, &["backend", "list", "--json"]);
+    let list: serde_json::Value = serde_json::from_str(&list).unwrap();
+    let mut rows = list.as_array().unwrap().iter();
+    rows.find(|row| row["address"] == backend)
+        .map(|row| row["vhosts"].as_u64().unwrap())
 }
 
 #[test]
@@ -43,20 +52,60 @@ fn the_last_backend_keeps_a_user_whose_connection_is_open() {
     }
 }
 
+fn upgrade_with(tier: &mut Tier<(), Line>, backends: &str) {
+    let (proxy, list) = (&mut tier.proxies[0], format!("{backends:?}"));
+    proxy.site.change("director_mail_servers", &list);
+    proxy.site.write();
+    proxy.upgrade();
+}
+
+#[test]
+fn a_deleted_backend_that_is_listed_again_gets_its_weight() {
+    let (mut tier, _client, session) = start_session_by(Builder::start_upgradable);
+    let (old, new) = (backend_of(&session), other_backend(&tier, &session));
+    upgrade_with(&mut tier, &new);
+    assert_eq!(weight_of(&tier, &old), Some(0));
+    upgrade_with(&mut tier, &format!("{old} {new}"));
+    assert_eq!(weight_of(&tier, &old), Some(100));
+}
+
 #[test]
 fn a_backend_that_is_deleted_from_the_file_of_a_lone_proxy_is_drained_first() {
     let (mut tier, _client, mut stuck) = start_session_by(Builder::start_upgradable);
     let (old, new) = (backend_of(&stuck), other_backend(&tier, &stuck));
-    let site = &mut tier.proxies[0].site;
-    site.change("director_mail_servers", &format!("{new:?}"));
-    site.write();
-    tier.proxies[0].upgrade();
+    upgrade_with(&mut tier, &new);
     read_to_close(&mut stuck);
     assert!(is_at(&tier, &old));
-
     drop(stuck);
     wait_until("ann has moved", || is_at(&tier, &new));
-    tier.answer(0, &["backend", "remove", &old]);
+    upgrade_with(&mut tier, &new);
+    assert_eq!(weight_of(&tier, &old), None);
+}
+
+#[test]
+fn after_a_crash_a_deleted_backend_keeps_users_who_were_not_saved() {
+    for has_crashed in [true, false] {
+        let builder = Tier::builder().imap_backends(2).set("state_interval", "0");
+        let mut tier = builder.set_path("state_path", "state").start();
+        tier.proxies[0].stop_and_start();
+        wait_until("the proxy has saved that it serves", || {
+            fs::read_to_string(tier.proxies[0].site.path("state.records"))
+                .is_ok_and(|records| records.contains("RECORD\t6\t"))
+        });
+        let _ann = has_crashed.then(|| tier.log_in(0, "ann"));
+        let at = tier.backend_of(0, "ann").unwrap_or(0);
+        let (old, new) = (tier.backend(at), tier.backend(1 - at));
+        let proxy = &mut tier.proxies[0];
+        (proxy.site).change("director_mail_servers", &format!("{new:?}"));
+        if has_crashed {
+            proxy.start_again();
+            let _again = tier.log_in(0, "ann");
+            assert_eq!(tier.backend_of(0, "ann"), Some(at));
+        } else {
+            proxy.stop_and_start();
+            assert_eq!(weight_of(&tier, &old), None);
+        }
+    }
 }
 
 #[test]

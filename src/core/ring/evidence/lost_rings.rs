@@ -18,7 +18,7 @@ const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// The backends of a hash ring, with their weights.
-pub(super) type Weights = Vec<(BackendId, u32)>;
+pub(crate) type Weights = Vec<(BackendId, u32)>;
 
 pub(super) fn present_weights(tier: &TierState) -> Weights {
     let usable = tier.backends().iter().filter(|it| takes_users(it));

@@ -156,9 +156,9 @@ impl Serving {
         }
     }
 
-    /// The backends are those of the state file, by which the process before has placed users.
-    pub fn recall_weights(&mut self, tier: &TierState) {
-        self.shared_weights = Some(present_weights(tier));
+    /// Takes the weights of the state file, by which the process before has placed users.
+    pub fn recall_weights(&mut self, weights: Weights) {
+        self.shared_weights = Some(weights);
     }
 
     /// Notes the present weights, if all proxies with a record have them.
