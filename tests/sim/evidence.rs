@@ -17,6 +17,7 @@ use crate::failover::Site;
 use crate::farm::Defect;
 use crate::node::backend_ip;
 use crate::options::{MS, Options, SECOND};
+use crate::registry::Connection;
 use crate::report::Report;
 use crate::rng::Rng;
 use crate::size::calm_options;
@@ -405,6 +406,28 @@ fn the_last_backend_keeps_a_user_who_logs_in_again_at_a_proxy_that_is_cut_off() 
         assert!(scene.site.world.known_at(0, user).is_some(), "{delay}");
     }
     assert!(logins > 0);
+}
+
+#[test]
+fn the_last_backend_ends_a_session_whose_user_has_no_entry() {
+    let mut world = world(1, 1, false, |_| {});
+    let mut scene = Scene::new(&mut world, false);
+    let forgotten = scene.site.world.new_user();
+    let world = &mut *scene.site.world;
+    let session = world.begin_session(0, forgotten, scene.backend);
+    let registry = &world.table(0).registry;
+    let known = *registry.connections.values().next().unwrap();
+    let connection = Connection {
+        user: forgotten,
+        identity: world.users[forgotten],
+        backend: scene.backend,
+        session: Some(session),
+        ..known
+    };
+    world.table(0).registry.enter(connection);
+    let flush = scene.disable_all_backends();
+    assert_eq!(scene.site.command(&flush), Some(Answer::Done));
+    assert!(!scene.site.world.sessions.contains_key(&session));
 }
 
 #[test]

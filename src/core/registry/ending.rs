@@ -46,9 +46,9 @@ pub enum EndSessions<'a> {
         /// The new home.
         tag: &'a [u8],
     },
-    /// A tag has switched between primaries and standby. Placed sessions at the idle side end.
+    /// A tag has switched between primaries and standby, or loses its last backend. Placed sessions at one backend end.
     Switched {
-        /// A backend of the idle side.
+        /// A backend of the idle side, or that last one.
         backend: BackendId,
         /// Whether deliveries and commands may finish.
         spares_tasks: bool,

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::registry::EndSessions;
-use crate::ring::driver::{LocalProxy, Output, Table};
+use crate::ring::driver::{BackendConnections, LocalProxy, Output, Table};
 use crate::ring::mesh::Mesh;
 use crate::ring::moves::gates::CLOSED_FOR;
 use crate::ring::tier::TierState;
@@ -133,19 +133,26 @@ impl Evacuations {
             .start(Timer::Evacuations, now + REPEAT_INTERVAL);
     }
 
-    /// Holds up the backend's logins for as long as a user's gate would, if they wait already. Returns whether they do.
-    pub fn prolong<T: Table>(
+    /// If the backend's logins wait already, holds them up as long as a user's gate would, and ends its sessions.
+    /// Returns whether they wait, and it has no connection from here.
+    pub fn close<T: Table>(
         &mut self,
         backend: BackendId,
         tier: &mut TierState,
         table: &mut T,
     ) -> bool {
-        let Some(evacuation) = self.by_backend.get_mut(&backend) else {
+        let is_down = tier.backends().find(backend).is_some_and(|it| it.down);
+        let Some(evacuation) = self.by_backend.get_mut(&backend).filter(|_| is_down) else {
             return false;
         };
         evacuation.expires = tier.now().mono + CLOSED_FOR;
         tier.refresh(table);
-        tier.backends().find(backend).is_some_and(|it| it.down)
+        // No kick reaches a session whose user a forced flush has forgotten.
+        table.proxy().end_sessions(EndSessions::Switched {
+            backend,
+            spares_tasks: false,
+        });
+        !table.proxy().has_connections_at(backend)
     }
 
     /// Ends the evacuations that nobody has repeated, and has the lookups that still wait ask again.

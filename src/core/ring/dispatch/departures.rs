@@ -128,10 +128,8 @@ impl Ring {
         let is_sure = tag.is_some() && signature.is_some() && table.proxy().knows_all_tasks();
         let (backend, asker) = (question.backend, question.asker);
         // A line without users asks for all, and only a proxy without a connection signs it.
-        let signs = !question.users.is_empty()
-            || self.evacuations.prolong(backend, tier, table)
-                && is_sure
-                && !table.proxy().has_connections_at(backend);
+        let signs =
+            !question.users.is_empty() || self.evacuations.close(backend, tier, table) && is_sure;
         let signature = signature.filter(|_| signs).unwrap_or(0);
         question.signatures = question.signatures.wrapping_add(signature);
         for (hash, closure) in &mut question.users {
