@@ -93,8 +93,14 @@ impl World {
         if let Some(process) = self.nodes[n].process.as_mut() {
             process.table.ending.remove(&serial);
         }
-        self.sessions
-            .retain(|_, it| it.at.node != n || it.backend != backend);
+        let sessions = self.sessions.iter();
+        let meant = sessions.filter(|(_, it)| it.at.node == n && it.backend == backend);
+        for id in Vec::from_iter(meant.map(|(id, _)| *id)) {
+            // Its process may outlive it, which the mail thread finds out.
+            if !self.processes.are_kept || !self.is_registered(n, id) {
+                self.sessions.remove(&id);
+            }
+        }
     }
 
     pub fn process(&mut self, n: usize) -> &mut Process {
