@@ -926,10 +926,11 @@ fn run(seed: u64, print: bool) -> Outcome {
 }
 
 /// A lost proxy has placed a user. A connection becomes overdue while an upgrade is under way. The hash ring changes
-/// while a proxy restarts. An operator moves a user whom a missing proxy has placed.
+/// while a proxy restarts. An operator moves a user whom a missing proxy has placed. The weights change just before or
+/// after a proxy returns without its state.
 #[test]
 fn no_user_moves_beside_her_process_in_rare_races() {
-    for seed in [110, 289, 512, 753, 91, 839] {
+    for seed in [110, 289, 512, 753, 91, 839, 51, 227, 667] {
         assert_eq!(run(seed, false).violation, None, "seed {seed}");
     }
 }

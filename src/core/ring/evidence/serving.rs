@@ -95,6 +95,10 @@ impl Serving {
         tier: &mut TierState,
         table: &mut T,
     ) {
+        // Without a state file. The weights may change again before the lease comes.
+        if self.shared_weights.is_none() && tier.is_synced() && has_record(tier.mesh.me(), tier) {
+            self.shared_weights = Some(present_weights(tier));
+        }
         // The handshake has brought the ring's records by then.
         if !tier.is_handshaked() || tier.leases().is_fenced(&tier.mesh) {
             return;
@@ -147,12 +151,11 @@ impl Serving {
             proxy == me || entries.any(|entry| processes.contains(&entry.proxy))
         };
         self.lose_all_but(is_listed, records, tier);
-        if let Some(shared) = &self.shared_weights {
-            self.missed_changes.roll_call_is_home(outcome, shared, tier);
-        }
         if !outcome.call.flags.backends_differ {
             let present = outcome.present();
-            self.share_weights(|proxy| present.contains(&fingerprint(proxy)), tier);
+            if self.share_weights(|proxy| present.contains(&fingerprint(proxy)), tier) {
+                self.missed_changes.confirm(outcome, tier);
+            }
         }
     }
 
@@ -161,11 +164,18 @@ impl Serving {
         self.shared_weights = Some(weights);
     }
 
-    /// Notes the present weights, if all proxies with a record have them.
-    pub(super) fn share_weights(&mut self, has_them: impl Fn(MemberId) -> bool, tier: &TierState) {
-        if self.is_announced && tier.is_synced() && serving_proxies(tier).all(has_them) {
+    /// Notes the present weights, if all proxies with a record have them. Returns whether they do.
+    pub(super) fn share_weights(
+        &mut self,
+        has_them: impl Fn(MemberId) -> bool,
+        tier: &TierState,
+    ) -> bool {
+        let are_shared =
+            self.is_announced && tier.is_synced() && serving_proxies(tier).all(has_them);
+        if are_shared {
             self.shared_weights = Some(present_weights(tier));
         }
+        are_shared
     }
 
     fn record_loss(&self, proxy: MemberId, records: &mut RecordKeeper, tier: &mut TierState) {
