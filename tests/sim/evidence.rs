@@ -318,6 +318,49 @@ fn behind_login_processes_a_refusal_is_evidence_and_silence_is_none() {
     }
 }
 
+/// Dovecot's login processes relay the user's session, and the backends have doveadm ports.
+fn relayed_scene(world: &mut World) -> Scene<'_> {
+    world.processes.has_doveadm = true;
+    let scene = Scene::new(world, false);
+    for n in 0..scene.site.world.options.proxies {
+        let table = scene.site.world.table(n);
+        table.unclosed.serves_dovecot = true;
+        table.registry.connections.clear();
+    }
+    scene
+}
+
+#[test]
+fn behind_login_processes_a_user_stays_while_the_backend_lists_her() {
+    for proxies in [1, 3] {
+        let mut world = world(proxies, 1, false, |_| {});
+        let mut scene = relayed_scene(&mut world);
+        let neighbour = scene.neighbour();
+        scene.site.world.processes.stuck.insert(scene.user);
+        assert!(matches!(
+            obstacle(scene.try_move()),
+            Obstacle::GivenUp {
+                doubt: Doubt::Reset,
+                ..
+            }
+        ));
+        scene.drain();
+        scene.wait(2 * MINUTE);
+        assert!(scene.has_left(neighbour) && !scene.has_left(scene.user));
+        assert_eq!(scene.drain_state(), DrainState::Held);
+        scene.site.world.processes.stuck.clear();
+        scene.wait(5 * MINUTE);
+        assert!(scene.has_left(scene.user));
+    }
+}
+
+#[test]
+fn behind_login_processes_a_user_moves_when_her_process_has_ended() {
+    let mut world = world(3, 1, false, |_| {});
+    let mut scene = relayed_scene(&mut world);
+    scene.assert_moves_within(SECOND);
+}
+
 #[test]
 fn a_user_stays_while_her_connection_is_open_and_is_disconnected_once() {
     let mut world = world(3, 1, false, |_| {});

@@ -87,8 +87,9 @@ impl World {
     fn check_kick(&mut self, n: usize, complete: &UnfinishedKick) {
         let earlier = self.table(n).registry.connections.range(..complete.later);
         for connection in Vec::from_iter(earlier.map(|(_, connection)| *connection)) {
-            // An operator's kick spares deliveries.
-            let is_spared = connection.is_task && matches!(complete.kick, Kick::User(_));
+            // An operator's kick spares deliveries, and that of a departure is for Dovecot alone.
+            let is_spared = connection.is_task && matches!(complete.kick, Kick::User(_))
+                || matches!(complete.kick, Kick::Departing(_));
             let session = connection.session.and_then(|id| self.sessions.get(&id));
             if !is_spared
                 && session.is_some_and(|session| self.is_meant(n, &complete.kick, session))

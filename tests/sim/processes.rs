@@ -61,10 +61,19 @@ pub struct Unclosed {
     /// The kicks that the ring has ordered, and when a `who` has lacked the user.
     kicks: BTreeMap<(UserHash, BackendId), Option<Mono>>,
     ordered: Vec<(UserHash, BackendId)>,
+    watched: BTreeMap<(UserHash, BackendId), Watch>,
     /// The backends whose `who` the ring has asked for, and the answers with their times.
     listings: BTreeMap<BackendId, Option<(Mono, Vec<UserHash>)>>,
     /// The backends that are fenced, or switched off as an operator says.
     pub stopped: Vec<BackendId>,
+}
+
+/// A user for whose processes the ring waits.
+#[derive(Clone, Copy, Debug)]
+struct Watch {
+    since: Mono,
+    last_asked: Mono,
+    lingers: bool,
 }
 
 fn given_up(user: UserHash, backend: BackendId) -> GivenUpConnection {
@@ -151,6 +160,18 @@ impl BackendConnections for SimTable {
         *self.unclosed.kicks.entry((user, backend)).or_default()
     }
 
+    fn lingers_at(&mut self, user: UserHash, backend: BackendId) -> bool {
+        let now = self.registry.now.mono;
+        let new = Watch {
+            since: now,
+            last_asked: now,
+            lingers: true,
+        };
+        let watch = self.unclosed.watched.entry((user, backend)).or_insert(new);
+        watch.last_asked = now;
+        watch.lingers
+    }
+
     fn take_listed_users(&mut self, backend: BackendId, since: Mono) -> Option<Vec<UserHash>> {
         if self.unclosed.doveadm.is_none() {
             return Some(Vec::new());
@@ -181,6 +202,14 @@ impl World {
             holder,
             life: if is_off { 0 } else { LONGEST_LIFE },
         });
+    }
+
+    /// A login process of Dovecot closes a session, and nobody sees whether its process ends.
+    pub fn close_relayed(&mut self, n: usize, id: u64) {
+        let session = self.sessions.remove(&id);
+        if let Some(session) = session.filter(|it| !self.closes(n, it.user, it.backend)) {
+            self.leave_process(session, None);
+        }
     }
 
     /// A mail thread closes a connection of its registry. Returns whether it is done with it.
@@ -303,6 +332,7 @@ impl World {
         for backend in Vec::from_iter(self.table(n).unclosed.listings.keys().copied()) {
             self.list_users(n, backend);
         }
+        self.look_for_watched_users(n);
         let mut overdue = BTreeSet::new();
         for remnant in &mut self.processes.remnants {
             let backend = remnant.backend;
@@ -336,6 +366,25 @@ impl World {
         let users = Vec::from_iter(running.map(|it| UserHash(self.users[it.user].hash)));
         let now = self.nodes[n].clocks(self.now).mono;
         (self.table(n).unclosed.listings).insert(backend, Some((now, users)));
+    }
+
+    fn look_for_watched_users(&mut self, n: usize) {
+        let now = self.nodes[n].clocks(self.now).mono;
+        let mut watched = std::mem::take(&mut self.table(n).unclosed.watched);
+        watched.retain(|_, watch| now < watch.last_asked.after(SECOND));
+        for (&(user, backend), watch) in &mut watched {
+            let remnants = self.processes.remnants.iter().filter(|it| it.life > 0);
+            let sessions = self.sessions.values().map(|it| (it.user, it.backend));
+            let mut processes = remnants.map(|it| (it.user, it.backend)).chain(sessions);
+            watch.lingers = self.reaches(n, backend)
+                && processes.any(|(whose, at)| (self.users[whose].hash, at) == (user.0, backend));
+            if watch.lingers && watch.since.after(CLOSE_TIMEOUT) <= now {
+                watch.since = now;
+                let unclosed = &mut self.table(n).unclosed;
+                unclosed.given_up.push(given_up(user, backend));
+            }
+        }
+        self.table(n).unclosed.watched = watched;
     }
 
     fn kick_at_backend(&mut self, n: usize, user: UserHash, backend: BackendId) {

@@ -263,6 +263,7 @@ impl World {
         session.at == self.nodes[n].at(n)
             && match kick {
                 Kick::Moved(key) => key.hash.0 == hash,
+                Kick::Departing(of) => of.0 == hash,
                 Kick::Hash(of, except) => of.0 == hash && session.backend != *except,
                 Kick::User(name) => *name == format!("user{hash}").into_bytes(),
                 Kick::Alt(..) | Kick::AtDovecot(_) | Kick::AtAddress { .. } => false,
@@ -295,12 +296,14 @@ impl World {
         if !self.is_left_out(kick) {
             for id in self.meant(n, kick) {
                 if !self.is_registered(n, id) {
-                    self.sessions.remove(&id);
+                    self.close_relayed(n, id);
                 }
             }
         }
-        let Kick::Moved(key) = kick else {
-            return self.feed(n, Input::KickOver);
+        let key = match kick {
+            Kick::Moved(key) => key,
+            Kick::Departing(_) => return,
+            _ => return self.feed(n, Input::KickOver),
         };
         if self.more.percent(self.options.unanswered_kicks) {
             return;

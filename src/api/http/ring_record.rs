@@ -92,8 +92,8 @@ impl RingRecord {
             Kick::Hash(..) => "hash",
             Kick::User(_) | Kick::AtDovecot(_) => "user",
             Kick::Alt(..) => "passdb_field",
-            // The event of the new locator says it.
-            Kick::AtAddress { .. } => return,
+            // The event of the move, or of the new locator, says it.
+            Kick::Departing(_) | Kick::AtAddress { .. } => return,
         };
         *self.counts.kicks.entry(of).or_default() += 1;
     }

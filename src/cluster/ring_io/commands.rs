@@ -95,6 +95,7 @@ impl Commands {
 fn over(kick: &Kick) -> Option<Input<'static>> {
     match kick {
         Kick::Moved(key) => Some(Input::Kicked(*key)),
+        Kick::Departing(_) => None,
         Kick::Hash(..)
         | Kick::User(_)
         | Kick::AtDovecot(_)

@@ -81,7 +81,9 @@ impl BackendConnections for SharedTable {
     }
 
     fn take_given_up(&mut self, with_overdue: bool) -> Vec<GivenUpConnection> {
-        self.mail.unclosed.take_given_up(with_overdue)
+        let mut all = self.mail.unclosed.take_given_up(with_overdue);
+        all.append(&mut self.mail.backend_kicks.take_given_up());
+        all
     }
 
     fn backend_is_off(&mut self, backend: BackendId) {
@@ -95,6 +97,10 @@ impl BackendConnections for SharedTable {
 
     fn kick_at(&mut self, user: UserHash, backend: BackendId) -> Option<Mono> {
         self.mail.backend_kicks.kick_departing(user, backend)
+    }
+
+    fn lingers_at(&mut self, user: UserHash, backend: BackendId) -> bool {
+        self.mail.backend_kicks.lingers_at(user, backend)
     }
 
     fn take_listed_users(&mut self, backend: BackendId, since: Mono) -> Option<Vec<UserHash>> {

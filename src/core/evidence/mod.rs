@@ -31,7 +31,8 @@ pub const PROCESS_LIFETIME: Duration = Duration::from_mins(31);
 /// Why connections were given up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Doubt {
-    /// A proxy has reset the connection, or its packets got no answer.
+    /// A proxy has reset the connection, its packets got no answer, or its process has outlived the close by a login
+    /// process.
     Reset,
     /// The backend has begun the close, but not in order.
     Dropped,
@@ -63,6 +64,11 @@ impl Sign {
     /// Whether the backend's host runs and is reached, so that its processes run into their timeouts.
     pub fn is_answer(self) -> bool {
         matches!(self, Sign::Answers | Sign::Refuses)
+    }
+
+    /// Whether the backend's host is known to run, even if the backend has failed.
+    pub fn is_response(self) -> bool {
+        self.is_answer() || self == Sign::Failed { responds: true }
     }
 }
 

@@ -46,9 +46,10 @@ pub enum EndSessions<'a> {
         /// The new home.
         tag: &'a [u8],
     },
-    /// A tag has switched between primaries and standby, or loses its last backend. Placed sessions at one backend end.
-    Switched {
-        /// A backend of the idle side, or that last one.
+    /// A backend serves nobody any more: it is on the idle side of a pair, or the disabled last one of its tag. Its
+    /// placed sessions end.
+    Vacated {
+        /// The backend.
         backend: BackendId,
         /// Whether deliveries and commands may finish.
         spares_tasks: bool,
@@ -127,7 +128,9 @@ impl<'a> EndSessions<'a> {
             Kick::Moved(key) => Some(Self::Moved(*key)),
             Kick::Hash(user, home) => Some(Self::LivesAt(*user, *home)),
             Kick::User(name) => Some(Self::Kicked(name)),
-            Kick::Alt(..) | Kick::AtDovecot(_) | Kick::AtAddress { .. } => None,
+            Kick::Departing(_) | Kick::Alt(..) | Kick::AtDovecot(_) | Kick::AtAddress { .. } => {
+                None
+            }
         }
     }
 
@@ -174,7 +177,7 @@ impl<'a> EndSessions<'a> {
             Self::Suspended(mailbox) | Self::NewHome { mailbox, .. } => {
                 SessionScope::Mailbox(mailbox)
             }
-            Self::Switched { backend, .. }
+            Self::Vacated { backend, .. }
             | Self::Evacuated { backend, .. }
             | Self::Relocated(backend) => SessionScope::Backend(backend),
             Self::Displaced(None) | Self::Fenced => SessionScope::All,
@@ -202,7 +205,7 @@ impl<'a> EndSessions<'a> {
             Self::Kicked(_) => !session.is_task,
             Self::Suspended(_) => !session.is_relayed,
             Self::NewHome { tag, .. } => session.tag.is_some_and(|own| own != tag),
-            Self::Switched { .. } => session.tag.is_some() && !session.is_kicked,
+            Self::Vacated { .. } => session.tag.is_some() && !session.is_kicked,
             Self::Evacuated { share, .. } => {
                 let is_in_share = session.user.0 % EVACUATION_SHARES == share % EVACUATION_SHARES;
                 is_in_share && session.tag.is_some() && !session.is_task && !session.is_kicked
@@ -236,10 +239,8 @@ impl<'a> EndSessions<'a> {
                 GracefulEnd::Suspension.manner(session)
             }
             Self::NewHome { .. } => GracefulEnd::NewHome.manner(session),
-            Self::Switched { spares_tasks, .. } if spares_tasks && session.is_task => {
-                Manner::Spared
-            }
-            Self::Switched { .. } | Self::Relocated(_) | Self::Fenced => Manner::Now,
+            Self::Vacated { spares_tasks, .. } if spares_tasks && session.is_task => Manner::Spared,
+            Self::Vacated { .. } | Self::Relocated(_) | Self::Fenced => Manner::Now,
         }));
         for user in marked {
             quiet.use_mark(user, now);
@@ -326,7 +327,7 @@ mod tests {
         let spared = Some(Manner::Spared);
         let graceful = |cause| Some(Manner::Gracefully(cause));
         let suspended = graceful(GracefulEnd::Suspension);
-        let switched = |spares_tasks| EndSessions::Switched {
+        let vacated = |spares_tasks| EndSessions::Vacated {
             backend,
             spares_tasks,
         };
@@ -338,8 +339,8 @@ mod tests {
         for (request, expected) in [
             (evacuated(37), [Some(Manner::Disconnect), None, None, None]),
             (evacuated(8), [None; 4]),
-            (switched(true), [now, spared, None, None]),
-            (switched(false), [now, now, None, None]),
+            (vacated(true), [now, spared, None, None]),
+            (vacated(false), [now, now, None, None]),
             (EndSessions::Relocated(backend), [now, now, None, now]),
             (
                 EndSessions::Suspended(b"ann"),

@@ -7,9 +7,9 @@
 use std::collections::VecDeque;
 
 use super::{KickId, Output, RequestId, Sent, SharedKickState, Target, whose};
-use crate::Mono;
 use crate::locators::Locators;
 use crate::ring::{Kick, Level};
+use crate::{Mono, UserKey};
 use homing_wire::anvil::{
     Command, Dump, GREETING, HASH_FIELD, Line, MAX_COMMAND, Session, check_greeting,
 };
@@ -67,8 +67,8 @@ fn write(kick: &Kick, out: &mut Vec<u8>) {
     let command = match kick {
         Kick::User(name) | Kick::AtDovecot(name) => Command::KickUser(name),
         Kick::Alt(field, value) => Command::KickAlt { field, value },
-        Kick::Moved(key) => {
-            push_number(u64::from(key.hash.0), &mut digits);
+        Kick::Moved(UserKey { hash, .. }) | Kick::Departing(hash) => {
+            push_number(u64::from(hash.0), &mut digits);
             Command::KickAlt {
                 field: HASH_FIELD.as_bytes(),
                 value: &digits,
@@ -86,7 +86,7 @@ fn is_meant(kick: &Kick, dump: &Dump, session: &Session<'_>, locators: &Locators
         number(&field) == Some(hash)
     };
     match kick {
-        Kick::Moved(key) => has_hash(key.hash.0),
+        Kick::Moved(UserKey { hash, .. }) | Kick::Departing(hash) => has_hash(hash.0),
         Kick::Hash(hash, except) => {
             let spared = locators.of(*except);
             (spared.is_none() || session.backend != spared) && has_hash(hash.0)

@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 
 use super::masters::{Masters, More};
 use super::{KickId, Output, Sent, SharedKickState};
-use crate::Mono;
 use crate::locators::Locators;
 use crate::ring::{Kick, Level};
+use crate::{Mono, UserKey};
 use homing_wire::ipc::{Command, Reply, process_has_ended};
 
 /// Commands sent and not answered. More would wait in ipc, which works on one at a time.
@@ -32,8 +32,8 @@ pub(super) struct Ipc {
 
 fn command<'k>(kick: &'k Kick, locators: &Locators) -> Command<'k> {
     match kick {
-        Kick::Moved(key) => Command::KickHash {
-            hash: key.hash.0,
+        Kick::Moved(UserKey { hash, .. }) | Kick::Departing(hash) => Command::KickHash {
+            hash: hash.0,
             except: None,
         },
         Kick::Hash(hash, except) => Command::KickHash {

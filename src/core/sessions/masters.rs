@@ -11,7 +11,7 @@ use super::{KickId, Sent};
 use crate::locators::Locators;
 use crate::ring::Kick;
 use crate::user_hash::{Template, cut_master_user};
-use crate::{Mono, UserHash};
+use crate::{Mono, UserHash, UserKey};
 use homing_wire::identity::BackendId;
 use homing_wire::ipc::Listing;
 
@@ -71,7 +71,7 @@ pub(super) struct Masters {
 /// What a kick is for: a hash, and a backend that it spares.
 fn meant(kick: &Kick) -> Option<(UserHash, Option<BackendId>)> {
     match kick {
-        Kick::Moved(key) => Some((key.hash, None)),
+        Kick::Moved(UserKey { hash, .. }) | Kick::Departing(hash) => Some((*hash, None)),
         Kick::Hash(hash, except) => Some((*hash, Some(*except))),
         Kick::User(_) | Kick::AtDovecot(_) | Kick::Alt(..) | Kick::AtAddress { .. } => None,
     }

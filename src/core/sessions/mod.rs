@@ -18,7 +18,7 @@
 use std::collections::VecDeque;
 
 use super::ring::{Kick, Level};
-use super::{Mono, UserHash};
+use super::{Mono, UserHash, UserKey};
 use crate::locators::Locators;
 use homing_wire::identity::BackendId;
 use homing_wire::line::Splitter;
@@ -266,7 +266,8 @@ impl Sessions {
         match &kick {
             Kick::Moved(key) => self.common.late.begin(key.hash, now),
             Kick::Hash(hash, _) if id.0 < OWN => self.common.late.begin(*hash, now),
-            Kick::Hash(..)
+            Kick::Departing(_)
+            | Kick::Hash(..)
             | Kick::User(_)
             | Kick::AtDovecot(_)
             | Kick::Alt(..)
@@ -471,7 +472,9 @@ impl SharedKickState {
 fn whose(kick: &Kick) -> String {
     let text = |name: &[u8]| String::from_utf8_lossy(name).escape_debug().to_string();
     match kick {
-        Kick::Moved(key) => format!("user hash {}", key.hash.0),
+        Kick::Moved(UserKey { hash, .. }) | Kick::Departing(hash) => {
+            format!("user hash {}", hash.0)
+        }
         Kick::Hash(hash, except) => format!("user hash {} on other backends than {except}", hash.0),
         Kick::User(name) | Kick::AtDovecot(name) => format!("user {}", text(name)),
         Kick::Alt(field, value) => format!("users with {}={}", text(field), text(value)),

@@ -28,7 +28,7 @@ pub enum Change {
     Added(BackendId),
     /// A backend is gone.
     Removed(BackendId),
-    /// A backend is gone from the settings, but has users. It had this weight, and has none now.
+    /// A backend is gone from the settings, but may have users. It had this weight, and has none now.
     Drained(BackendId, u32),
     /// The backend has this weight now.
     Weight(BackendId, u32),
@@ -47,7 +47,7 @@ impl Change {
             Change::Drained(backend, _) => (
                 backend,
                 format!(
-                    "has users, and is drained first: remove it by `homing backend remove {backend}`"
+                    "may have users, and is drained first: remove it by `homing backend remove {backend}`"
                 ),
             ),
             Change::Weight(backend, weight) => (backend, format!("has {weight} vhosts")),

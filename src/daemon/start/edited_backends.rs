@@ -3,6 +3,8 @@
 //! Without a ring nobody else says what the backends are. In a ring that would be one command for each proxy, at the
 //! time of its restart.
 
+use std::cell::LazyCell;
+
 use super::ring::own_id;
 use super::state::listed;
 use homing_cluster::state::read_records;
@@ -12,12 +14,12 @@ use homing_os::clock;
 use homing_settings::{Config, key};
 use homing_wire::identity::BackendId;
 
-/// How this process follows the one before.
+/// How this process follows the previous one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Start {
-    /// That one has stopped or crashed.
+    /// The previous process has stopped or crashed.
     Restart,
-    /// That one hands over its sessions.
+    /// The previous process hands over its sessions.
     Takeover,
 }
 
@@ -30,7 +32,7 @@ pub(super) struct Edits {
     pub deleted: Vec<Listed>,
 }
 
-/// Changes the backends and drains of `saved`. Its users stay in the former order of the backends.
+/// Changes the backends and drains of `saved`. `saved.users` keeps the indexes of the unedited backends.
 pub(super) fn apply(settings: &Config, saved: &mut Saved, start: Start) -> Edits {
     if settings.director_servers.len() >= 2 {
         return Edits::default();
@@ -44,12 +46,13 @@ pub(super) fn apply(settings: &Config, saved: &mut Saved, start: Start) -> Edits
         return Edits::default();
     };
     let (occupied, now) = (backends_with_users(settings, saved), clock::wall());
+    let may_have_others = LazyCell::new(|| may_have_left_processes(settings, start));
     let needs_drain = |gone: &Listed| {
         // The sides of a pair share no storage.
         let mut pairs = settings.tags.iter().filter(|tag| tag.standby.is_some());
         settings.director_fencing
             && !pairs.any(|tag| tag.name.as_bytes() == gone.tag)
-            && (occupied.contains(&gone.backend) || may_have_left_processes(settings, start))
+            && (occupied.contains(&gone.backend) || *may_have_others)
     };
     let lists = (&before[..], &listed(settings)[..]);
     let changes = follow(&mut saved.backends, lists, needs_drain, now);
@@ -78,7 +81,7 @@ fn backends_with_users(settings: &Config, saved: &Saved) -> Vec<BackendId> {
     occupied.map(|(backend, _)| backend.id).collect()
 }
 
-/// Whether the process before has crashed or has given up connections. Its saved users need not be all then.
+/// Whether the previous process has crashed or has given up connections. Its saved users need not be all then.
 fn may_have_left_processes(settings: &Config, start: Start) -> bool {
     let Some(store) = settings.state_store() else {
         return false;

@@ -122,16 +122,16 @@ fn take(settings: &Config, mut saved: Saved, start: Start, settled: Arc<AtomicBo
     learn_names(settings, &saved);
     tell_flushes(&saved);
     let marks = saved.backends.iter().filter_map(|it| it.mark).collect();
+    let unedited = saved.backends.clone();
+    // Users who are of no use for placement still show that their backend is in use.
+    let edits = edited_backends::apply(settings, &mut saved, start);
     let hash = &settings.director_username_hash;
     if let Some(why) = saved.misfit(hash, settings.auth_master_user_separator) {
         tracing::warn!("state: its users are not used: {why}");
         saved.users.clear();
     }
-    let ids = Vec::from_iter(saved.backends.iter().map(|backend| backend.id));
-    let unedited = saved.backends.clone();
-    let edits = edited_backends::apply(settings, &mut saved, start);
     // Those of a backend with another tag are other users.
-    let users = ids.into_iter().zip(saved.users);
+    let users = unedited.iter().map(|backend| backend.id).zip(saved.users);
     let users = Vec::from_iter(users.filter(|(id, _)| !edits.changes.contains(&Change::Tag(*id))));
     SavedState {
         ring: SavedRing {

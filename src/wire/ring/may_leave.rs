@@ -38,10 +38,12 @@ pub struct MayLeave {
 pub enum Closure {
     /// None stands in the way.
     Free = 0,
+    /// None does, and a proxy has asked the backend for those of Dovecot's login processes. No other need ask.
+    Watched = 1,
     /// Some are being closed, or a proxy does not know.
-    Open = 1,
+    Open = 2,
     /// The backend has not closed one in time.
-    Overdue = 2,
+    Overdue = 3,
 }
 
 impl MayLeave {
@@ -66,7 +68,8 @@ impl MayLeave {
             let user = fields.hash()?;
             let closure = match fields.u32("state")? {
                 0 => Closure::Free,
-                2 => Closure::Overdue,
+                1 => Closure::Watched,
+                3 => Closure::Overdue,
                 _ => Closure::Open,
             };
             line.users.push((user, closure));

@@ -8,6 +8,7 @@ pub mod everyday;
 pub mod failures;
 pub mod flush_scripts;
 pub mod handshake;
+pub mod hung_processes;
 pub mod idle;
 pub mod kick_storm;
 pub mod kicks;

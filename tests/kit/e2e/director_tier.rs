@@ -148,6 +148,9 @@ impl DirectorTier {
             true => backend_address(site, 0),
             false => site.address(21),
         };
+        let password_file = site.path().join("doveadm-password");
+        fs::write(&password_file, doveadm_password(site)).expect("a file");
+        fs::set_permissions(password_file, fs::Permissions::from_mode(0o600)).expect("chmod");
         let placement = spec.case.placement;
         let numbers = 0..BACKENDS.len();
         let configured_backends = numbers.map(|number| tier.backend(number));
@@ -517,7 +520,7 @@ fn yes_no(yes: bool) -> String {
     if yes { "yes" } else { "no" }.to_owned()
 }
 
-/// doveadm logs in at a backend with it.
+/// doveadm logs in at a backend with it. It is also in the site's file `doveadm-password`.
 fn doveadm_password(site: &Site) -> String {
     format!("{}-doveadm", site.password)
 }

@@ -83,6 +83,20 @@ fn a_backend_that_is_deleted_from_the_file_of_a_lone_proxy_is_drained_first() {
 }
 
 #[test]
+fn a_deleted_backend_is_drained_also_if_the_user_hash_has_changed() {
+    let builder = Tier::builder().imap_backends(2);
+    let mut tier = builder.set_path("state_path", "state").start();
+    drop(tier.log_in(0, "ann"));
+    let at = tier.backend_of(0, "ann").unwrap();
+    let (old, new) = (tier.backend(at), tier.backend(1 - at));
+    let proxy = &mut tier.proxies[0];
+    (proxy.site).change("director_mail_servers", &format!("{new:?}"));
+    (proxy.site).change("director_username_hash", "\"%Ln\"");
+    proxy.stop_and_start();
+    assert_eq!(weight_of(&tier, &old), Some(0));
+}
+
+#[test]
 fn after_a_crash_a_deleted_backend_keeps_users_who_were_not_saved() {
     for has_crashed in [true, false] {
         let builder = Tier::builder().imap_backends(2).set("state_interval", "0");

@@ -148,7 +148,7 @@ impl Evacuations {
         evacuation.expires = tier.now().mono + CLOSED_FOR;
         tier.refresh(table);
         // No kick reaches a session whose user a forced flush has forgotten.
-        table.proxy().end_sessions(EndSessions::Switched {
+        table.proxy().end_sessions(EndSessions::Vacated {
             backend,
             spares_tasks: false,
         });

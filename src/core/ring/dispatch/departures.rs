@@ -152,6 +152,9 @@ impl Ring {
                 OpenConnections::Some | OpenConnections::None => Closure::Open,
             };
             *closure = own.max(*closure);
+            if question.closes && *closure == Closure::Free {
+                *closure = (self.evidence).closure_of_relayed(user, backend, table.proxy());
+            }
         }
         // The records go ahead of the line, so the asker has them.
         self.evidence

@@ -65,6 +65,11 @@ pub trait BackendConnections {
     /// sent that has lacked the user.
     fn kick_at(&mut self, user: UserHash, backend: BackendId) -> Option<Mono>;
 
+    /// Whether a user whose sessions at Dovecot's login processes were ended may still have a process at a backend. False
+    /// once a `who` has lacked the user, or has failed. If the calls go on for longer than a backend may take for a close,
+    /// the user's connection is given up.
+    fn lingers_at(&mut self, user: UserHash, backend: BackendId) -> bool;
+
     /// The users in a backend's `who` that was sent at `since` or later. Those who have their entry there may be missing.
     /// `None`: there is no such answer yet, and the backend is asked.
     fn take_listed_users(&mut self, backend: BackendId, since: Mono) -> Option<Vec<UserHash>>;

@@ -14,6 +14,9 @@ pub enum Kick {
     /// The sessions of a user hash, because it moves. [`crate::ring::Input::Kicked`] is the answer, whatever came of
     /// it.
     Moved(UserKey),
+    /// The sessions of a user hash that Dovecot's login processes relay, before its move is announced. It has no answer:
+    /// the backend's `who` shows the effect.
+    Departing(UserHash),
     /// The sessions of a user hash on all backends but this one.
     Hash(UserHash, BackendId),
     /// The sessions of a login name.

@@ -61,7 +61,7 @@ pub enum Input<'a> {
     Swept,
     /// The sessions of this user are ended here ([`crate::ring::Kick::Moved`]).
     Kicked(UserKey),
-    /// Another [`crate::ring::Output::Kick`] has been carried out, or could not be. Once for each.
+    /// Another [`crate::ring::Output::Kick`] has been carried out, or could not be. Once for each that has an answer.
     KickOver,
     /// The flush script of a move has ended ([`crate::ring::Output::Flush`]).
     Flushed(UserKey, FlushResult),

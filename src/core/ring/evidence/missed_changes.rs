@@ -62,7 +62,8 @@ impl MissedChanges {
                 }
             }
         }
-        (self.confirmed, self.new) = (Some(latest), new);
+        self.confirmed = Some(latest);
+        self.new = new;
     }
 
     /// Records the former weights of the proxies that have since recorded their own loss.

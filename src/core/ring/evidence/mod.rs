@@ -22,7 +22,7 @@ use crate::evidence::{Connections, Doubt, GivenUp, HeldUsers, Obstacle, PROCESS_
 use crate::records::{Record, RecordChange, RecordKind};
 use crate::{Mono, UserHash, UserKey};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::Task;
+use homing_wire::ring::{Closure, Task};
 
 use lost_rings::LostRings;
 pub(crate) use lost_rings::enter;
@@ -75,6 +75,11 @@ pub(crate) fn is_required(backend: BackendId, tier: &TierState) -> bool {
     tier.requires_evidence()
         && tier.leases().unfenced().next().is_none()
         && known.is_some_and(|known| tier.role(known).is_none())
+}
+
+/// Whether this proxy has Dovecot's login processes, and can see the end of their sessions at a backend.
+pub(crate) fn can_watch_at(backend: BackendId, proxy: &impl BackendConnections) -> bool {
+    proxy.clientele() == Clientele::Dovecot && proxy.can_kick_at(backend)
 }
 
 impl Evidence {
@@ -135,6 +140,27 @@ impl Evidence {
         (obstacle, age.map_or(now, |age| age.known_since))
     }
 
+    /// The state of a user's connections from Dovecot's login processes, while her gate is closed. No proxy sees those,
+    /// so a `who` without her stands for their close.
+    pub fn closure_of_relayed(
+        &self,
+        user: UserHash,
+        backend: BackendId,
+        proxy: &mut impl BackendConnections,
+    ) -> Closure {
+        // For a record the asker sends the `who`. A backend that does not respond has one, until it is known to be stopped.
+        if !can_watch_at(backend, proxy)
+            || self.given_up.keeping(user, backend).is_some()
+            || self.responds(backend) == Some(false)
+        {
+            Closure::Free
+        } else if proxy.lingers_at(user, backend) {
+            Closure::Open
+        } else {
+            Closure::Watched
+        }
+    }
+
     /// The records in force, as of the last [`Evidence::advance`].
     pub fn given_up(&self) -> &GivenUp {
         &self.given_up
@@ -169,11 +195,7 @@ impl Evidence {
                 records.lift(RecordKind::GivenUp, &connections.key(), tier);
             }
         }
-        let sign = self.signs.get(&backend);
-        if !matches!(
-            sign,
-            Some(Sign::Answers | Sign::Refuses | Sign::Failed { responds: true })
-        ) {
+        if self.responds(backend) != Some(true) {
             let change = RecordChange {
                 kind: RecordKind::Overrule,
                 key: backend.wire_form().to_string().into_bytes(),
@@ -330,6 +352,11 @@ impl Evidence {
             Some(sign) => sign.is_answer(),
             None => tier.backends().find(backend).is_some_and(|it| !it.down),
         }
+    }
+
+    /// See [`Sign::is_response`]. `None`: the backend has no health check.
+    fn responds(&self, backend: BackendId) -> Option<bool> {
+        self.signs.get(&backend).map(|sign| sign.is_response())
     }
 
     fn has_ended(&self, connections: Connections, age: Age, tier: &TierState) -> bool {

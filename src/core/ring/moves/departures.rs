@@ -394,7 +394,7 @@ impl Finding {
                 let example = answer.example.clone();
                 Finding::Overdue(Obstacle::Overdue(example.filter(|it| is_hers(it.hash))))
             }
-            Some((_, Closure::Free)) if is_complete => Finding::Free,
+            Some((_, Closure::Free | Closure::Watched)) if is_complete => Finding::Free,
             _ => Finding::Open,
         }
     }

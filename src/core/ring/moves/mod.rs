@@ -11,6 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::driver::{CommandError, ConnId, Event, Flush, Kick, LocalProxy, Output, Table};
+use super::evidence::can_watch_at;
 use super::leases::{Barrier, EndingSessions};
 use super::mesh::Mesh;
 use super::tier::TierState;
@@ -122,6 +123,10 @@ impl UserMoves {
             tier.change_user(key, table, |shard, now, snapshot| {
                 shard.start_kill(key, now, snapshot)
             });
+            // Where nobody can see its effect, the kick of the move will do.
+            if !self.gates.is_closed(key) && can_watch_at(backend, table.proxy()) {
+                tier.mesh.emit(Output::Kick(Kick::Departing(key.hash)));
+            }
             self.gates.close(key, asker, tier.now().mono);
         }
         let known = tier.backends().find(backend);

@@ -193,7 +193,7 @@ impl Switches {
         let mut has_tasks = false;
         for backend in backends_of(tag, backends) {
             if !snapshot.serves(backend.slot) {
-                let spared = table.proxy().end_sessions(EndSessions::Switched {
+                let spared = table.proxy().end_sessions(EndSessions::Vacated {
                     backend: backend.id,
                     spares_tasks: is_early && !backend.down,
                 });

@@ -147,6 +147,10 @@ impl BackendConnections for Users {
         None
     }
 
+    fn lingers_at(&mut self, _: UserHash, _: BackendId) -> bool {
+        false
+    }
+
     fn take_listed_users(&mut self, _: BackendId, _: Mono) -> Option<Vec<UserHash>> {
         None
     }

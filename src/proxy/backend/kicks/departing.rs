@@ -3,62 +3,178 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use homing_core::evidence::Doubt;
+use homing_core::ring::GivenUpConnection;
 use homing_core::{Mono, UserHash};
 use homing_wire::identity::BackendId;
 use parking_lot::Mutex;
 
+use super::round::LIST_TIMEOUT;
+use crate::thread::closing::CLOSE_TIMEOUT;
+
 /// How long one request counts. The ring repeats it five times a second, and holds up the logins for seconds more.
 const REQUEST_LASTS: Duration = Duration::from_secs(1);
+/// How long a failed round counts. The next one has a result by then, even at a silent port.
+const FAILURE_LASTS: Duration = LIST_TIMEOUT.saturating_add(REQUEST_LASTS);
 
 #[derive(Clone, Copy)]
 struct Request {
+    /// When the request was first made, or its connection last given up.
+    since: Mono,
     until: Mono,
+    /// False: the processes may end by themselves.
+    kicks: bool,
     /// When the last `who` was sent that has lacked the user.
     absent_at: Option<Mono>,
 }
 
-/// The ring's requests for kicks, which the kick thread reads.
+/// The requests for one backend.
 #[derive(Default)]
-pub(super) struct DepartingUsers(Mutex<BTreeMap<BackendId, BTreeMap<UserHash, Request>>>);
+struct Requests {
+    by_user: BTreeMap<UserHash, Request>,
+    /// The doveadm port counts as failing before this time.
+    fails_until: Option<Mono>,
+}
+
+impl Requests {
+    /// Makes or repeats a request. Returns whether it is new.
+    fn renew(&mut self, user: UserHash, kicks: bool, now: Mono) -> (bool, Request) {
+        let known = self.by_user.get(&user).filter(|it| now < it.until).copied();
+        let request = Request {
+            since: known.map_or(now, |it| it.since),
+            until: now + REQUEST_LASTS,
+            kicks: kicks || known.is_some_and(|it| it.kicks),
+            absent_at: known.and_then(|it| it.absent_at),
+        };
+        self.by_user.insert(user, request);
+        (known.is_none(), request)
+    }
+}
+
+/// The ring's requests for a `who` and for kicks, which the kick thread reads.
+#[derive(Default)]
+pub(super) struct DepartingUsers {
+    by_backend: Mutex<BTreeMap<BackendId, Requests>>,
+    given_up: Mutex<Vec<GivenUpConnection>>,
+}
 
 impl DepartingUsers {
-    /// Makes or repeats a request. Returns whether it is new, and when a `who` has last lacked the user.
-    pub fn request(&self, user: UserHash, backend: BackendId, now: Mono) -> (bool, Option<Mono>) {
-        let mut all = self.0.lock();
+    /// Makes or repeats a request for a kick. Returns whether it is new, and when a `who` has last lacked the user.
+    pub fn kick(&self, user: UserHash, backend: BackendId, now: Mono) -> (bool, Option<Mono>) {
+        let mut all = self.by_backend.lock();
+        let (is_new, request) = all.entry(backend).or_default().renew(user, true, now);
+        (is_new, request.absent_at)
+    }
+
+    /// Makes or repeats a request for a `who` alone. Returns whether it is new, and whether the user may still have a
+    /// process that the backend can show.
+    pub fn watch(&self, user: UserHash, backend: BackendId, now: Mono) -> (bool, bool) {
+        let mut all = self.by_backend.lock();
         let requests = all.entry(backend).or_default();
-        let known = requests
-            .get(&user)
-            .filter(|request| now < request.until)
-            .copied();
-        let absent_at = known.and_then(|request| request.absent_at);
-        let until = now + REQUEST_LASTS;
-        requests.insert(user, Request { until, absent_at });
-        (known.is_none(), absent_at)
+        let (is_new, request) = requests.renew(user, false, now);
+        let is_gone = request.absent_at >= Some(request.since);
+        (is_new, !is_gone && requests.fails_until <= Some(now))
     }
 
     /// Whether any request for a backend is in force. Those that are not are forgotten.
     pub fn has_requests(&self, backend: BackendId, now: Mono) -> bool {
-        let mut all = self.0.lock();
+        let mut all = self.by_backend.lock();
         if let Some(requests) = all.get_mut(&backend) {
-            requests.retain(|_, request| now < request.until);
-            if requests.is_empty() {
+            requests.by_user.retain(|_, request| now < request.until);
+            if requests.by_user.is_empty() {
                 all.remove(&backend);
             }
         }
         all.contains_key(&backend)
     }
 
-    pub fn contains(&self, user: UserHash, backend: BackendId, now: Mono) -> bool {
-        let all = self.0.lock();
-        let request = all.get(&backend).and_then(|requests| requests.get(&user));
-        request.is_some_and(|request| now < request.until)
+    pub fn must_kick(&self, user: UserHash, backend: BackendId, now: Mono) -> bool {
+        let all = self.by_backend.lock();
+        let request = all.get(&backend).and_then(|it| it.by_user.get(&user));
+        request.is_some_and(|request| request.kicks && now < request.until)
     }
 
-    /// Takes the answer to a `who` that was sent at `asked`.
-    pub fn listed(&self, backend: BackendId, is_listed: impl Fn(UserHash) -> bool, asked: Mono) {
-        let mut all = self.0.lock();
-        for (&user, request) in all.get_mut(&backend).into_iter().flatten() {
-            request.absent_at = (!is_listed(user)).then_some(asked);
+    /// Takes the names in a `who` that was sent at `asked`.
+    pub fn listed(&self, backend: BackendId, names: &BTreeMap<UserHash, &[u8]>, asked: Mono) {
+        let mut all = self.by_backend.lock();
+        let Some(requests) = all.get_mut(&backend) else {
+            return;
+        };
+        requests.fails_until = None;
+        for (&user, request) in &mut requests.by_user {
+            let name = names.get(&user);
+            request.absent_at = name.is_none().then_some(asked);
+            let is_overdue = !request.kicks && request.since + CLOSE_TIMEOUT <= asked;
+            if let Some(name) = name.filter(|_| is_overdue && asked < request.until) {
+                request.since = asked;
+                self.given_up.lock().push(GivenUpConnection {
+                    backend,
+                    user: Some((user, name.to_vec())),
+                    doubt: Doubt::Reset,
+                });
+            }
         }
+    }
+
+    /// A round at the backend has failed.
+    pub fn failed(&self, backend: BackendId, now: Mono) {
+        if let Some(requests) = self.by_backend.lock().get_mut(&backend) {
+            requests.fails_until = Some(now + FAILURE_LASTS);
+        }
+    }
+
+    /// The watched users whose processes have not ended in time, since the last call.
+    pub fn take_given_up(&self) -> Vec<GivenUpConnection> {
+        std::mem::take(&mut self.given_up.lock())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ANN: UserHash = UserHash(7);
+
+    fn backend() -> BackendId {
+        BackendId::new([192, 0, 2, 1].into())
+    }
+
+    fn at(milliseconds: u64) -> Mono {
+        Mono(0) + Duration::from_millis(milliseconds)
+    }
+
+    #[test]
+    fn only_a_who_after_the_request_shows_that_a_user_is_gone() {
+        let users = DepartingUsers::default();
+        assert_eq!(users.watch(ANN, backend(), at(100)), (true, true));
+        users.listed(backend(), &BTreeMap::new(), at(50));
+        assert_eq!(users.watch(ANN, backend(), at(200)), (false, true));
+        users.listed(backend(), &BTreeMap::new(), at(250));
+        assert_eq!(users.watch(ANN, backend(), at(300)), (false, false));
+        assert_eq!(users.watch(ANN, backend(), at(2000)), (true, true));
+    }
+
+    #[test]
+    fn a_watched_user_is_not_kicked_and_is_given_up_after_the_close_timeout() {
+        let users = DepartingUsers::default();
+        let names = BTreeMap::from([(ANN, &b"ann"[..])]);
+        for now in (0..6000).step_by(500) {
+            assert!(users.watch(ANN, backend(), at(now)).1);
+            assert!(!users.must_kick(ANN, backend(), at(now)));
+            users.listed(backend(), &names, at(now));
+            let given_up = Vec::from_iter(users.take_given_up().into_iter().flat_map(|it| it.user));
+            let expected = (now == 5000).then(|| (ANN, b"ann".to_vec()));
+            assert_eq!(given_up, Vec::from_iter(expected));
+        }
+    }
+
+    #[test]
+    fn a_port_that_fails_holds_nobody_until_it_works_again() {
+        let users = DepartingUsers::default();
+        users.watch(ANN, backend(), at(0));
+        users.failed(backend(), at(10));
+        assert!(!users.watch(ANN, backend(), at(20)).1);
+        users.listed(backend(), &BTreeMap::from([(ANN, &b"ann"[..])]), at(200));
+        assert!(users.watch(ANN, backend(), at(220)).1);
     }
 }

@@ -33,6 +33,7 @@ mod worker;
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use homing_core::ring::GivenUpConnection;
 use homing_core::snapshot::Snapshot;
 use homing_core::{Mono, UserHash};
 use homing_os::clock;
@@ -53,7 +54,7 @@ pub use returns::tag_of;
 enum KickRequest {
     /// Kick the user of this session, and keep the session until the user's processes are gone.
     Leaving(Arc<LiveSession>),
-    /// Kick the [`DepartingUsers`] of this backend.
+    /// Look for the [`DepartingUsers`] of this backend, and kick them as requested.
     Departing(BackendId),
     /// Put this backend's users into the [`Listings`].
     List(BackendId),
@@ -111,11 +112,25 @@ impl BackendKicks {
 
     /// See [`homing_core::ring::BackendConnections::kick_at`].
     pub fn kick_departing(&self, user: UserHash, backend: BackendId) -> Option<Mono> {
-        let (is_new, absent_at) = self.departing.request(user, backend, clock::mono());
+        self.pass_on(self.departing.kick(user, backend, clock::mono()), backend)
+    }
+
+    /// See [`homing_core::ring::BackendConnections::lingers_at`].
+    pub fn lingers_at(&self, user: UserHash, backend: BackendId) -> bool {
+        self.pass_on(self.departing.watch(user, backend, clock::mono()), backend)
+    }
+
+    /// Wakes the thread if a request for a departing user is new. Returns what is known of the user.
+    fn pass_on<T>(&self, (is_new, known): (bool, T), backend: BackendId) -> T {
         if let Some(requests) = self.requests.get().filter(|_| is_new) {
             requests.send(KickRequest::Departing(backend));
         }
-        absent_at
+        known
+    }
+
+    /// The connections of the users who have lingered for too long, since the last call.
+    pub fn take_given_up(&self) -> Vec<GivenUpConnection> {
+        self.departing.take_given_up()
     }
 
     /// See [`homing_core::ring::BackendConnections::take_listed_users`].

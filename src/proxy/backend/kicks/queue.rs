@@ -128,7 +128,7 @@ impl KickQueue {
         self.next_round = self.next_round.min(now.after(nanos(ROUND_PAUSE)));
     }
 
-    /// The ring has requested a kick at this backend.
+    /// The ring has requested a `who` or a kick at this backend.
     pub fn add_departing(&mut self, now: Mono) {
         self.has_departing = true;
         self.next_round = self.next_round.min(now.after(nanos(ROUND_PAUSE)));
@@ -189,9 +189,9 @@ impl KickQueue {
             self.listings.put(self.backend, asked, users.collect());
         }
         if self.has_departing {
-            let listed = BTreeSet::from_iter(list.names().flat_map(|name| places.hashes_of(name)));
-            let is_listed = |user| listed.contains(&user);
-            self.departing.listed(self.backend, is_listed, asked);
+            let by_hash = |name| places.hashes_of(name).map(|hash| (hash, name));
+            let names = list.names().flat_map(by_hash).collect();
+            self.departing.listed(self.backend, &names, asked);
         }
         if self.release_settled(list, asked, places) {
             for user in self.leaving.values_mut().filter(|user| !user.was_kicked) {
@@ -316,6 +316,7 @@ impl KickQueue {
     pub fn round_failed(&mut self, error: &RoundError, places: &Places<'_>, now: Mono) {
         self.planned.clear();
         self.is_stalled = error.is_silence();
+        self.departing.failed(self.backend, now);
         self.has_departing = self.departing.has_requests(self.backend, now);
         let why = format!("doveadm: {error}");
         for mailbox in std::mem::take(&mut self.leaving).into_keys() {
@@ -346,7 +347,7 @@ impl KickQueue {
     }
 
     fn is_departing(&self, name: &[u8], places: &Places<'_>) -> bool {
-        let is_requested = |user| self.departing.contains(user, self.backend, clock::mono());
+        let is_requested = |user| self.departing.must_kick(user, self.backend, clock::mono());
         self.has_departing
             && places.is_current()
             && places.hashes_of(name).into_iter().any(is_requested)

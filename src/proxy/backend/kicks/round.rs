@@ -16,7 +16,7 @@ use super::queue::KickQueue;
 use homing_dial::backend::{RunningInquiry, UpstreamError};
 
 /// The timeout from the dial to the end of the list. Dovecot lists 100,000 users in about a second.
-const LIST_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 /// No kick begins later than this after the list, and none is awaited for longer. Users who leave meanwhile need a new
 /// list, and Dovecot 2.4 waits for a stuck process that serves several sessions.
 const KICK_TIME: Duration = Duration::from_secs(1);

@@ -41,7 +41,7 @@ use crate::token::Token;
 
 /// How long a backend may take to accept the last bytes and close. Slow storage can pause its process for seconds. With
 /// the time for a last command and for a kick by doveadm, a move still ends within the default of `move_timeout`.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The close timeout for a backend that is down, and has let its last connections time out. A failover moves a hundred
 /// users at a time, and each hundred would otherwise wait the whole timeout for a frozen machine.
 const UNRESPONSIVE_TIMEOUT: Duration = Duration::from_millis(250);

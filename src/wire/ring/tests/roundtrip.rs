@@ -293,7 +293,8 @@ fn a_line_about_tasks() -> BoxedStrategy<Command<'static>> {
         user: Task::text(&user),
     });
     let task = task.boxed();
-    let closure = prop::sample::select(&[Closure::Free, Closure::Open, Closure::Overdue][..]);
+    use Closure::{Free, Open, Overdue, Watched};
+    let closure = prop::sample::select(&[Free, Watched, Open, Overdue][..]);
     let leaving = prop::collection::vec((any::<Hash>(), closure), 0..=MAX_MAY_LEAVE);
     let head = (
         an_id(),

@@ -1,0 +1,63 @@
+//! Homing sees no connection of Dovecot's login processes. With a doveadm port, a backend's process that outlives its
+//! session keeps its user there all the same.
+
+use std::process::Command;
+
+use homing_kit::e2e::dovecot::HOMING;
+use homing_kit::e2e::{
+    BACKENDS, Case, Client, DirectorPlacement, DirectorTier, DirectorTierSpec, User, backend_ports,
+};
+use homing_kit::standalone::homing::run;
+
+use super::kicks::{idle, number};
+use crate::interop::rig::cases::{ALL_23, ALL_24};
+
+#[test]
+fn a_user_stays_while_her_process_hangs_23() {
+    move_beside_stopped_process(ALL_23);
+}
+
+#[test]
+fn a_user_stays_while_her_process_hangs_24() {
+    move_beside_stopped_process(ALL_24);
+}
+
+fn move_beside_stopped_process(case: Case) {
+    let users = ["ann", "bob"].map(User::proxied).to_vec();
+    let mut spec = DirectorTierSpec::new(case.homing(DirectorPlacement::Standalone), users);
+    spec.director_settings = format!(
+        "doveadm_backend_port = {}\ndoveadm_backend_password_file = \"@SITE@/doveadm-password\"\n",
+        backend_ports(&spec).doveadm
+    )
+    .leak();
+    let tier = DirectorTier::start(&spec);
+    let move_from = |user, home| {
+        let target = tier.backend((home + 1) % BACKENDS.len());
+        let mut command = Command::new(HOMING);
+        command.args(["user", "move", "--now", user, &target, "-a"]);
+        command.arg(tier.director.admin_socket());
+        run(command)
+    };
+    let mut client = Client::new();
+    let home = number(&idle(&tier, &mut client, "ann"));
+    tier.backends[home].signal_service("imap", libc::SIGSTOP);
+
+    let (status, _, said) = move_from("ann", home);
+    assert_eq!(status, 75, "{said}");
+    assert!(
+        said.contains("a connection of ann was not closed"),
+        "{said}"
+    );
+    assert_eq!(number(&tier.visit(&mut client, "imap", "ann")), home);
+
+    // A process that works ends with its session.
+    let of_bob = number(&idle(&tier, &mut client, "bob"));
+    let (status, _, said) = move_from("bob", of_bob);
+    assert_eq!(status, 0, "{said}");
+    assert_ne!(number(&tier.visit(&mut client, "imap", "bob")), of_bob);
+
+    tier.backends[home].signal_service("imap", libc::SIGCONT);
+    let (status, _, said) = move_from("ann", home);
+    assert_eq!(status, 0, "{said}");
+    assert_ne!(number(&tier.visit(&mut client, "imap", "ann")), home);
+}
