@@ -355,10 +355,24 @@ fn behind_login_processes_a_user_stays_while_the_backend_lists_her() {
 }
 
 #[test]
-fn behind_login_processes_a_user_moves_when_her_process_has_ended() {
-    let mut world = world(3, 1, false, |_| {});
-    let mut scene = relayed_scene(&mut world);
-    scene.assert_moves_within(SECOND);
+fn behind_login_processes_one_proxy_with_doveadm_sees_whether_a_process_has_ended() {
+    // The command is given at the first proxy, and the session is at the last.
+    for without_doveadm in [None, Some(0), Some(2)] {
+        for is_stuck in [false, true] {
+            let mut world = world(3, 1, false, |_| {});
+            world.processes.without_doveadm = without_doveadm;
+            let mut scene = relayed_scene(&mut world);
+            if is_stuck {
+                scene.site.world.processes.stuck.insert(scene.user);
+                assert!(matches!(
+                    obstacle(scene.try_move()),
+                    Obstacle::GivenUp { .. }
+                ));
+            } else {
+                scene.assert_moves_within(SECOND);
+            }
+        }
+    }
 }
 
 #[test]

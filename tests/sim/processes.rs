@@ -10,6 +10,7 @@ use homing_core::ring::{
 };
 use homing_core::{Mono, UserHash};
 use homing_wire::identity::BackendId;
+use homing_wire::ring::Closure;
 
 use crate::farm::Defect;
 use crate::node::SimTable;
@@ -40,6 +41,8 @@ pub struct Remnant {
 pub struct Processes {
     pub are_kept: bool,
     pub has_doveadm: bool,
+    /// The proxy whose doveadm settings are wrong.
+    pub without_doveadm: Option<usize>,
     /// The processes of these users hang in the storage: they close nothing, and survive a kick.
     pub stuck: BTreeSet<usize>,
     /// The backends without power. They are silent, and have no process.
@@ -160,7 +163,7 @@ impl BackendConnections for SimTable {
         *self.unclosed.kicks.entry((user, backend)).or_default()
     }
 
-    fn lingers_at(&mut self, user: UserHash, backend: BackendId) -> bool {
+    fn watch_at(&mut self, user: UserHash, backend: BackendId) -> Closure {
         let now = self.registry.now.mono;
         let new = Watch {
             since: now,
@@ -169,7 +172,10 @@ impl BackendConnections for SimTable {
         };
         let watch = self.unclosed.watched.entry((user, backend)).or_insert(new);
         watch.last_asked = now;
-        watch.lingers
+        match watch.lingers {
+            true => Closure::Open,
+            false => Closure::Watched,
+        }
     }
 
     fn take_listed_users(&mut self, backend: BackendId, since: Mono) -> Option<Vec<UserHash>> {
@@ -322,7 +328,7 @@ impl World {
     }
 
     fn follow_connections(&mut self, n: usize) {
-        let has_doveadm = self.processes.has_doveadm;
+        let has_doveadm = self.processes.has_doveadm && self.processes.without_doveadm != Some(n);
         let unclosed = &mut self.table(n).unclosed;
         unclosed.doveadm = Some(has_doveadm);
         let stopped = std::mem::take(&mut unclosed.stopped);

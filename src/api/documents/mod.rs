@@ -197,7 +197,7 @@ impl MailSession {
 pub struct Drain {
     /// The backend.
     pub address: String,
-    /// `draining`, `full`, `unsynced`, `nowhere`, `ending`, `done`, or `waiting` for the proxy that does it.
+    /// `draining`, `full`, `unsynced`, `nowhere`, `held`, `ending`, `done`, or `waiting` for the proxy that does it.
     #[schemars(with = "String")]
     pub state: Option<String>,
     /// Users a second.

@@ -15,7 +15,7 @@ use homing_proxy::MailProxy;
 use homing_settings::mail::serves_mail;
 use homing_user_table::UserTable;
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{HomeQuestion, LoginNews, MemberId, QuietTest};
+use homing_wire::ring::{Closure, HomeQuestion, LoginNews, MemberId, QuietTest};
 
 use super::driver::places_users;
 
@@ -99,8 +99,8 @@ impl BackendConnections for SharedTable {
         self.mail.backend_kicks.kick_departing(user, backend)
     }
 
-    fn lingers_at(&mut self, user: UserHash, backend: BackendId) -> bool {
-        self.mail.backend_kicks.lingers_at(user, backend)
+    fn watch_at(&mut self, user: UserHash, backend: BackendId) -> Closure {
+        self.mail.backend_kicks.watch_at(user, backend)
     }
 
     fn take_listed_users(&mut self, backend: BackendId, since: Mono) -> Option<Vec<UserHash>> {

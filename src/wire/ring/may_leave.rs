@@ -22,6 +22,9 @@ pub struct MayLeave {
     pub backend: BackendId,
     /// Each proxy holds up the users' logins, and ends their sessions. Otherwise it lets them log in again.
     pub closes: bool,
+    /// A proxy can ask the backend for the users' processes. So with `closes` Dovecot's login processes end their sessions
+    /// too.
+    pub is_watched: bool,
     /// The line has met a proxy that cannot answer it, and returns from left to left.
     pub is_unsupported: bool,
     /// The sum of the fingerprints of the proxies that have answered, and may have connections.
@@ -48,13 +51,14 @@ pub enum Closure {
 
 impl MayLeave {
     pub(super) fn read(fields: Fields<'_>) -> Result<MayLeave, RingError> {
-        let mut fields = fields.at_least(9)?;
+        let mut fields = fields.at_least(10)?;
         let mut line = MayLeave {
             asker: fields.proxy()?,
             number: fields.u32("number")?,
             hops: fields.u32("hops")?,
             backend: fields.backend("backend")?,
             closes: fields.u32("closes")? != 0,
+            is_watched: fields.u32("watched")? != 0,
             is_unsupported: fields.u32("unsupported")? != 0,
             signatures: fields.u32("signatures")?,
             users: Vec::new(),
@@ -87,6 +91,7 @@ impl MayLeave {
         push_field(self.hops, out);
         push_text(self.backend.wire_text().as_bytes(), out);
         push_field(u32::from(self.closes), out);
+        push_field(u32::from(self.is_watched), out);
         push_field(u32::from(self.is_unsupported), out);
         push_field(self.signatures, out);
         push_field(self.users.len() as u32, out);

@@ -17,7 +17,7 @@ use homing::core::user_hash::Template;
 use homing::core::users::{Decision, Note, SHARDS, Shard, shard_of};
 use homing::core::{Mono, Refusal, TagId, UserHash, UserKey, Via, Wall};
 use homing::wire::identity::BackendId;
-use homing::wire::ring::{HomeQuestion, LoginNews, MemberId, QuietTest, Role};
+use homing::wire::ring::{Closure, HomeQuestion, LoginNews, MemberId, QuietTest, Role};
 
 use crate::Reader;
 
@@ -92,8 +92,8 @@ impl BackendConnections for Users {
         None
     }
 
-    fn lingers_at(&mut self, _: UserHash, _: BackendId) -> bool {
-        false
+    fn watch_at(&mut self, _: UserHash, _: BackendId) -> Closure {
+        Closure::Free
     }
 
     fn take_listed_users(&mut self, _: BackendId, _: Mono) -> Option<Vec<UserHash>> {

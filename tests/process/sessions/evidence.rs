@@ -173,6 +173,9 @@ fn a_drain_says_whom_it_waits_for_and_ends_by_itself() {
     let old = backend_of(&stuck);
     tier.answer(0, &["backend", "drain", "--now", &old]);
     tier.wait_status(&format!("the drain of backend {old} waits for 1 user"));
+    wait_until("the drain is shown as held", || {
+        (tier.answer(0, &["backend", "show", &old])).contains("The drain is held")
+    });
     drop(stuck);
     tier.answer(0, &["backend", "drain", "--now", "--wait", &old]);
     assert!(!is_at(&tier, &old));

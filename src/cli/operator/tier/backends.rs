@@ -122,6 +122,9 @@ impl BackendRow {
                 .as_ref()
                 .map(|operator| format!(" by {operator}")),
         );
+        if drain.state.as_deref() == Some("held") {
+            text += ". The drain is held, since old processes may still run: `homing status` has the cause";
+        }
         Some(safe(&text) + ".")
     }
 }

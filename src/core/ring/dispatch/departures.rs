@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use crate::evidence::HeldUsers;
 use crate::ring::Ring;
 use crate::ring::driver::{
-    BackendConnections, CommandError, ConnId, LocalProxy, OpenConnections, RequestError, Table,
+    BackendConnections, Clientele, CommandError, ConnId, LocalProxy, OpenConnections, RequestError,
+    Table,
 };
 use crate::ring::moves::UserMoves;
 use crate::ring::moves::departures::{Decided, Verdict};
@@ -132,11 +133,18 @@ impl Ring {
             !question.users.is_empty() || self.evacuations.close(backend, tier, table) && is_sure;
         let signature = signature.filter(|_| signs).unwrap_or(0);
         question.signatures = question.signatures.wrapping_add(signature);
+        let serves_dovecot = table.proxy().clientele() == Clientele::Dovecot;
+        let can_watch = serves_dovecot && self.evidence.can_watch_at(backend, table.proxy());
+        question.is_watched |= can_watch && !question.closes;
+        // Where nobody can see its effect, the kick of the move will do.
+        let kicks_relayed = serves_dovecot && question.is_watched;
+        let watches = can_watch && question.is_watched && question.closes;
         for (hash, closure) in &mut question.users {
             let user = UserHash(hash.get());
             match tag.map(|tag| UserKey { tag, hash: user }) {
                 Some(key) if question.closes => {
-                    self.moves.close_gate(key, backend, asker, tier, table)
+                    self.moves
+                        .close_gate(key, backend, asker, kicks_relayed, tier, table)
                 }
                 Some(key) => self.moves.release_gate(key, asker, tier, table),
                 None => {}
@@ -152,8 +160,10 @@ impl Ring {
                 OpenConnections::Some | OpenConnections::None => Closure::Open,
             };
             *closure = own.max(*closure);
-            if question.closes && *closure == Closure::Free {
-                *closure = (self.evidence).closure_of_relayed(user, backend, table.proxy());
+            // For a user with a record the asker sends the `who`.
+            let has_record = self.evidence.given_up().keeping(user, backend).is_some();
+            if watches && *closure == Closure::Free && !has_record {
+                *closure = table.proxy().watch_at(user, backend);
             }
         }
         // The records go ahead of the line, so the asker has them.

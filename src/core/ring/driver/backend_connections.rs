@@ -1,6 +1,7 @@
 //! The seam between the ring and the connections that its process has to backends.
 
 use homing_wire::identity::BackendId;
+use homing_wire::ring::Closure;
 
 use super::LocalTask;
 use crate::evidence::Doubt;
@@ -65,10 +66,15 @@ pub trait BackendConnections {
     /// sent that has lacked the user.
     fn kick_at(&mut self, user: UserHash, backend: BackendId) -> Option<Mono>;
 
-    /// Whether a user whose sessions at Dovecot's login processes were ended may still have a process at a backend. False
-    /// once a `who` has lacked the user, or has failed. If the calls go on for longer than a backend may take for a close,
-    /// the user's connection is given up.
-    fn lingers_at(&mut self, user: UserHash, backend: BackendId) -> bool;
+    /// What a backend's `who` shows of a user whose sessions at Dovecot's login processes were ended. If the calls go on
+    /// for longer than a backend may take for a close, the user's connection is given up.
+    ///
+    /// | result | `who` |
+    /// |---|---|
+    /// | [`Closure::Open`] | lists the user, or is under way |
+    /// | [`Closure::Watched`] | has lacked the user, or has timed out: at each further proxy that would take as long |
+    /// | [`Closure::Free`] | has failed otherwise, and may work at another proxy |
+    fn watch_at(&mut self, user: UserHash, backend: BackendId) -> Closure;
 
     /// The users in a backend's `who` that was sent at `since` or later. Those who have their entry there may be missing.
     /// `None`: there is no such answer yet, and the backend is asked.

@@ -22,7 +22,7 @@ use crate::evidence::{Connections, Doubt, GivenUp, HeldUsers, Obstacle, PROCESS_
 use crate::records::{Record, RecordChange, RecordKind};
 use crate::{Mono, UserHash, UserKey};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{Closure, Task};
+use homing_wire::ring::Task;
 
 use lost_rings::LostRings;
 pub(crate) use lost_rings::enter;
@@ -75,11 +75,6 @@ pub(crate) fn is_required(backend: BackendId, tier: &TierState) -> bool {
     tier.requires_evidence()
         && tier.leases().unfenced().next().is_none()
         && known.is_some_and(|known| tier.role(known).is_none())
-}
-
-/// Whether this proxy has Dovecot's login processes, and can see the end of their sessions at a backend.
-pub(crate) fn can_watch_at(backend: BackendId, proxy: &impl BackendConnections) -> bool {
-    proxy.clientele() == Clientele::Dovecot && proxy.can_kick_at(backend)
 }
 
 impl Evidence {
@@ -140,25 +135,10 @@ impl Evidence {
         (obstacle, age.map_or(now, |age| age.known_since))
     }
 
-    /// The state of a user's connections from Dovecot's login processes, while her gate is closed. No proxy sees those,
-    /// so a `who` without her stands for their close.
-    pub fn closure_of_relayed(
-        &self,
-        user: UserHash,
-        backend: BackendId,
-        proxy: &mut impl BackendConnections,
-    ) -> Closure {
-        // For a record the asker sends the `who`. A backend that does not respond has one, until it is known to be stopped.
-        if !can_watch_at(backend, proxy)
-            || self.given_up.keeping(user, backend).is_some()
-            || self.responds(backend) == Some(false)
-        {
-            Closure::Free
-        } else if proxy.lingers_at(user, backend) {
-            Closure::Open
-        } else {
-            Closure::Watched
-        }
+    /// Whether a `who` can stand for the close of connections that no proxy sees: those of Dovecot's login processes. A
+    /// backend that does not respond has a record instead, until it is known to be stopped.
+    pub fn can_watch_at(&self, backend: BackendId, proxy: &impl BackendConnections) -> bool {
+        proxy.can_kick_at(backend) && self.responds(backend) != Some(false)
     }
 
     /// The records in force, as of the last [`Evidence::advance`].

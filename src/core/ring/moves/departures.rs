@@ -101,6 +101,8 @@ pub(crate) struct Departures {
     /// The users whose logins all proxies may let in again.
     released: Vec<(BackendId, UserKey)>,
     stayed: BTreeMap<BackendId, Stayed>,
+    /// The backends whose last answer had [`MayLeave::is_watched`].
+    watched: BTreeSet<BackendId>,
 }
 
 impl Departures {
@@ -257,7 +259,10 @@ impl Departures {
         let mut questions = Vec::new();
         for ((backend, closes), users) in groups {
             for users in Vec::from_iter(users).chunks(MAX_MAY_LEAVE) {
-                questions.push(question(backend, closes, users, tier));
+                questions.push(MayLeave {
+                    is_watched: closes && self.watched.contains(&backend),
+                    ..question(backend, closes, users, tier)
+                });
             }
         }
         questions
@@ -274,6 +279,10 @@ impl Departures {
     ) {
         let Some(question) = tier.questions.may_leave.close(answer.number) else {
             return;
+        };
+        match answer.is_watched {
+            true => self.watched.insert(answer.backend),
+            false => self.watched.remove(&answer.backend),
         };
         let now = tier.now().mono;
         let is_valid = may_move && now < question.sent + VALID_FOR;
@@ -373,6 +382,7 @@ pub(crate) fn question(
         hops: 0,
         backend,
         closes,
+        is_watched: false,
         is_unsupported: false,
         signatures: 0,
         users: hashes.map(|hash| (hash, Closure::Free)).collect(),

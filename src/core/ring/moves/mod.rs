@@ -11,7 +11,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::driver::{CommandError, ConnId, Event, Flush, Kick, LocalProxy, Output, Table};
-use super::evidence::can_watch_at;
 use super::leases::{Barrier, EndingSessions};
 use super::mesh::Mesh;
 use super::tier::TierState;
@@ -110,12 +109,14 @@ impl UserMoves {
         }
     }
 
-    /// Holds up a user's logins for `asker`, and ends her sessions at a backend.
+    /// Holds up a user's logins for `asker`, and ends her sessions at a backend. `kicks_relayed`: also those at Dovecot's
+    /// login processes.
     pub fn close_gate<T: Table>(
         &mut self,
         key: UserKey,
         backend: BackendId,
         asker: MemberId,
+        kicks_relayed: bool,
         tier: &mut TierState,
         table: &mut T,
     ) {
@@ -123,8 +124,7 @@ impl UserMoves {
             tier.change_user(key, table, |shard, now, snapshot| {
                 shard.start_kill(key, now, snapshot)
             });
-            // Where nobody can see its effect, the kick of the move will do.
-            if !self.gates.is_closed(key) && can_watch_at(backend, table.proxy()) {
+            if kicks_relayed && !self.gates.is_closed(key) {
                 tier.mesh.emit(Output::Kick(Kick::Departing(key.hash)));
             }
             self.gates.close(key, asker, tier.now().mono);

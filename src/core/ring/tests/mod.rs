@@ -14,7 +14,7 @@ use crate::user_hash::Template;
 use crate::users::{Decision, Note, SHARDS, Shard, shard_of};
 use crate::{DelayReason, Mono, Refusal, TagId, UserHash, Via};
 use homing_wire::identity::BackendId;
-use homing_wire::ring::{HomeQuestion, LoginNews};
+use homing_wire::ring::{Closure, HomeQuestion, LoginNews};
 
 mod connections;
 mod discovery;
@@ -147,8 +147,8 @@ impl BackendConnections for Users {
         None
     }
 
-    fn lingers_at(&mut self, _: UserHash, _: BackendId) -> bool {
-        false
+    fn watch_at(&mut self, _: UserHash, _: BackendId) -> Closure {
+        Closure::Free
     }
 
     fn take_listed_users(&mut self, _: BackendId, _: Mono) -> Option<Vec<UserHash>> {

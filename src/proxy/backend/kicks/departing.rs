@@ -7,6 +7,7 @@ use homing_core::evidence::Doubt;
 use homing_core::ring::GivenUpConnection;
 use homing_core::{Mono, UserHash};
 use homing_wire::identity::BackendId;
+use homing_wire::ring::Closure;
 use parking_lot::Mutex;
 
 use super::round::LIST_TIMEOUT;
@@ -14,8 +15,8 @@ use crate::thread::closing::CLOSE_TIMEOUT;
 
 /// How long one request counts. The ring repeats it five times a second, and holds up the logins for seconds more.
 const REQUEST_LASTS: Duration = Duration::from_secs(1);
-/// How long a failed round counts. The next one has a result by then, even at a silent port.
-const FAILURE_LASTS: Duration = LIST_TIMEOUT.saturating_add(REQUEST_LASTS);
+/// How long the silence of a port counts. The next round has timed out by then, so a flush waits only once.
+const SILENCE_LASTS: Duration = LIST_TIMEOUT.saturating_mul(2);
 
 #[derive(Clone, Copy)]
 struct Request {
@@ -32,8 +33,8 @@ struct Request {
 #[derive(Default)]
 struct Requests {
     by_user: BTreeMap<UserHash, Request>,
-    /// The doveadm port counts as failing before this time.
-    fails_until: Option<Mono>,
+    /// What the last round says of all users, if it has failed, and until when that counts.
+    failure: Option<(Closure, Mono)>,
 }
 
 impl Requests {
@@ -66,26 +67,32 @@ impl DepartingUsers {
         (is_new, request.absent_at)
     }
 
-    /// Makes or repeats a request for a `who` alone. Returns whether it is new, and whether the user may still have a
-    /// process that the backend can show.
-    pub fn watch(&self, user: UserHash, backend: BackendId, now: Mono) -> (bool, bool) {
+    /// Makes or repeats a request for a `who` alone. Returns whether it is new, and the result of
+    /// [`homing_core::ring::BackendConnections::watch_at`].
+    pub fn watch(&self, user: UserHash, backend: BackendId, now: Mono) -> (bool, Closure) {
         let mut all = self.by_backend.lock();
         let requests = all.entry(backend).or_default();
         let (is_new, request) = requests.renew(user, false, now);
-        let is_gone = request.absent_at >= Some(request.since);
-        (is_new, !is_gone && requests.fails_until <= Some(now))
+        let closure = match requests.failure {
+            _ if request.absent_at >= Some(request.since) => Closure::Watched,
+            Some((closure, until)) if now < until => closure,
+            _ => Closure::Open,
+        };
+        (is_new, closure)
     }
 
     /// Whether any request for a backend is in force. Those that are not are forgotten.
     pub fn has_requests(&self, backend: BackendId, now: Mono) -> bool {
         let mut all = self.by_backend.lock();
-        if let Some(requests) = all.get_mut(&backend) {
-            requests.by_user.retain(|_, request| now < request.until);
-            if requests.by_user.is_empty() {
-                all.remove(&backend);
-            }
+        let Some(requests) = all.get_mut(&backend) else {
+            return false;
+        };
+        requests.by_user.retain(|_, request| now < request.until);
+        let has_requests = !requests.by_user.is_empty();
+        if !has_requests && requests.failure.is_none_or(|(_, until)| until <= now) {
+            all.remove(&backend);
         }
-        all.contains_key(&backend)
+        has_requests
     }
 
     pub fn must_kick(&self, user: UserHash, backend: BackendId, now: Mono) -> bool {
@@ -100,7 +107,7 @@ impl DepartingUsers {
         let Some(requests) = all.get_mut(&backend) else {
             return;
         };
-        requests.fails_until = None;
+        requests.failure = None;
         for (&user, request) in &mut requests.by_user {
             let name = names.get(&user);
             request.absent_at = name.is_none().then_some(asked);
@@ -117,9 +124,12 @@ impl DepartingUsers {
     }
 
     /// A round at the backend has failed.
-    pub fn failed(&self, backend: BackendId, now: Mono) {
+    pub fn failed(&self, backend: BackendId, is_silent: bool, now: Mono) {
         if let Some(requests) = self.by_backend.lock().get_mut(&backend) {
-            requests.fails_until = Some(now + FAILURE_LASTS);
+            requests.failure = Some(match is_silent {
+                true => (Closure::Watched, now + SILENCE_LASTS),
+                false => (Closure::Free, now + REQUEST_LASTS),
+            });
         }
     }
 
@@ -132,6 +142,7 @@ impl DepartingUsers {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use Closure::{Free, Open, Watched};
 
     const ANN: UserHash = UserHash(7);
 
@@ -146,12 +157,12 @@ mod tests {
     #[test]
     fn only_a_who_after_the_request_shows_that_a_user_is_gone() {
         let users = DepartingUsers::default();
-        assert_eq!(users.watch(ANN, backend(), at(100)), (true, true));
+        assert_eq!(users.watch(ANN, backend(), at(100)), (true, Open));
         users.listed(backend(), &BTreeMap::new(), at(50));
-        assert_eq!(users.watch(ANN, backend(), at(200)), (false, true));
+        assert_eq!(users.watch(ANN, backend(), at(200)), (false, Open));
         users.listed(backend(), &BTreeMap::new(), at(250));
-        assert_eq!(users.watch(ANN, backend(), at(300)), (false, false));
-        assert_eq!(users.watch(ANN, backend(), at(2000)), (true, true));
+        assert_eq!(users.watch(ANN, backend(), at(300)), (false, Watched));
+        assert_eq!(users.watch(ANN, backend(), at(2000)), (true, Open));
     }
 
     #[test]
@@ -159,7 +170,7 @@ mod tests {
         let users = DepartingUsers::default();
         let names = BTreeMap::from([(ANN, &b"ann"[..])]);
         for now in (0..6000).step_by(500) {
-            assert!(users.watch(ANN, backend(), at(now)).1);
+            assert_eq!(users.watch(ANN, backend(), at(now)).1, Open);
             assert!(!users.must_kick(ANN, backend(), at(now)));
             users.listed(backend(), &names, at(now));
             let given_up = Vec::from_iter(users.take_given_up().into_iter().flat_map(|it| it.user));
@@ -170,11 +181,15 @@ mod tests {
 
     #[test]
     fn a_port_that_fails_holds_nobody_until_it_works_again() {
-        let users = DepartingUsers::default();
-        users.watch(ANN, backend(), at(0));
-        users.failed(backend(), at(10));
-        assert!(!users.watch(ANN, backend(), at(20)).1);
-        users.listed(backend(), &BTreeMap::from([(ANN, &b"ann"[..])]), at(200));
-        assert!(users.watch(ANN, backend(), at(220)).1);
+        for (is_silent, closure, later) in [(true, Watched, 5000), (false, Free, 500)] {
+            let users = DepartingUsers::default();
+            users.watch(ANN, backend(), at(0));
+            users.failed(backend(), is_silent, at(2000));
+            assert!(!users.has_requests(backend(), at(2000)));
+            let now = at(2000 + later);
+            assert_eq!(users.watch(ANN, backend(), now).1, closure);
+            users.listed(backend(), &BTreeMap::from([(ANN, &b"ann"[..])]), now);
+            assert_eq!(users.watch(ANN, backend(), now).1, Open);
+        }
     }
 }

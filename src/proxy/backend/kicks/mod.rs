@@ -39,6 +39,7 @@ use homing_core::{Mono, UserHash};
 use homing_os::clock;
 use homing_os::mailbox::Mailbox;
 use homing_wire::identity::BackendId;
+use homing_wire::ring::Closure;
 
 use crate::backend::link::BackendLink;
 use crate::backend::probed::Probed;
@@ -115,8 +116,8 @@ impl BackendKicks {
         self.pass_on(self.departing.kick(user, backend, clock::mono()), backend)
     }
 
-    /// See [`homing_core::ring::BackendConnections::lingers_at`].
-    pub fn lingers_at(&self, user: UserHash, backend: BackendId) -> bool {
+    /// See [`homing_core::ring::BackendConnections::watch_at`].
+    pub fn watch_at(&self, user: UserHash, backend: BackendId) -> Closure {
         self.pass_on(self.departing.watch(user, backend, clock::mono()), backend)
     }
 
@@ -128,7 +129,7 @@ impl BackendKicks {
         known
     }
 
-    /// The connections of the users who have lingered for too long, since the last call.
+    /// The connections of the watched users whose processes have not ended in time, since the last call.
     pub fn take_given_up(&self) -> Vec<GivenUpConnection> {
         self.departing.take_given_up()
     }

@@ -316,7 +316,7 @@ impl KickQueue {
     pub fn round_failed(&mut self, error: &RoundError, places: &Places<'_>, now: Mono) {
         self.planned.clear();
         self.is_stalled = error.is_silence();
-        self.departing.failed(self.backend, now);
+        self.departing.failed(self.backend, self.is_stalled, now);
         self.has_departing = self.departing.has_requests(self.backend, now);
         let why = format!("doveadm: {error}");
         for mailbox in std::mem::take(&mut self.leaving).into_keys() {

@@ -299,17 +299,18 @@ fn a_line_about_tasks() -> BoxedStrategy<Command<'static>> {
     let head = (
         an_id(),
         any::<std::net::Ipv6Addr>(),
-        any::<([u32; 3], [bool; 2])>(),
+        any::<([u32; 3], [bool; 3])>(),
     );
     let fields = (head, leaving, prop::option::of(task.clone()));
     let departure = fields.prop_map(|((asker, backend, (numbers, flags)), users, example)| {
-        let ([number, hops, signatures], [closes, is_unsupported]) = (numbers, flags);
+        let ([number, hops, signatures], [closes, is_watched, is_unsupported]) = (numbers, flags);
         Command::MayLeave(MayLeave {
             asker,
             number,
             hops,
             backend: crate::identity::BackendId::new(backend.into()),
             closes,
+            is_watched,
             is_unsupported,
             signatures,
             users,
