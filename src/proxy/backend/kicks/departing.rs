@@ -73,9 +73,13 @@ impl DepartingUsers {
         let mut all = self.by_backend.lock();
         let requests = all.entry(backend).or_default();
         let (is_new, request) = requests.renew(user, false, now);
-        let closure = match requests.failure {
+        let closure = match &mut requests.failure {
             _ if request.absent_at >= Some(request.since) => Closure::Watched,
-            Some((closure, until)) if now < until => closure,
+            Some((closure, until)) if now < *until => {
+                // The next round may be half a minute away.
+                *until = request.until.max(*until);
+                *closure
+            }
             _ => Closure::Open,
         };
         (is_new, closure)
@@ -186,8 +190,10 @@ mod tests {
             users.watch(ANN, backend(), at(0));
             users.failed(backend(), is_silent, at(2000));
             assert!(!users.has_requests(backend(), at(2000)));
-            let now = at(2000 + later);
-            assert_eq!(users.watch(ANN, backend(), now).1, closure);
+            for now in (2000 + later..20_000).step_by(500) {
+                assert_eq!(users.watch(ANN, backend(), at(now)).1, closure);
+            }
+            let now = at(20_000);
             users.listed(backend(), &BTreeMap::from([(ANN, &b"ann"[..])]), now);
             assert_eq!(users.watch(ANN, backend(), now).1, Open);
         }
