@@ -4,7 +4,7 @@
 CARGO ?= cargo
 # For the program of packages: it keeps the directories of this machine out.
 PACKAGE_CARGO = CARGO="$(CARGO)" python3 dist/cargo.py
-# Cargo's profile for packages, and for the tests of the optimised program. CI takes `release`, which is built sooner.
+# Cargo's profile for packages, and for the tests of the optimised program. `release` is built sooner.
 export HOMING_PROFILE ?= dist
 PACKAGE_BUILD = $(PACKAGE_CARGO) build --profile $(HOMING_PROFILE) --locked -p homing -p loadgen --bin homing --bin loadgen
 # What the benches of the mail proxy measure, and their load.
@@ -63,7 +63,7 @@ MAILS ?= 10000
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all help demo unit test test-interop test-driver test-optimised lint doc lint-scripts deny test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-oldest-rust test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-ordinary-days test-director-guide test-ansible test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-threads bench-day bench-loadgen bench-certificates bench-sessions bench-scale bench-long-link bench-recovery bench-migration screenshots site pgo deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check periodic-check
+.PHONY: all help demo unit test test-interop test-driver test-optimised lint lint-release doc lint-scripts deny test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-oldest-rust test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-ordinary-days test-director-guide test-ansible test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-threads bench-day bench-loadgen bench-certificates bench-sessions bench-scale bench-long-link bench-recovery bench-migration screenshots site pgo deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check periodic-check
 
 ## Every day
 
@@ -88,6 +88,10 @@ lint: ## rustfmt, clippy and the linters of scripts
 	$(MAKE) lint-scripts
 	if command -v helm >/dev/null; then helm lint --strict dist/helm/homing --set backends.service=dovecot; fi
 
+# With one test among the targets all crates have the features of the other builds.
+lint-release: ## clippy on the libraries as a release build has them, without the code for tests
+	$(CARGO) clippy --workspace --features interop --lib --test tidy -- -D warnings -C debug-assertions=off
+
 doc: ## the code's documentation, in target/doc; fails at a broken link
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps
 
@@ -95,7 +99,7 @@ lint-scripts: ## shellcheck, ruff and mypy, on all scripts but those of tests/li
 	sh tests/setup.sh linters
 	PATH="/var/cache/homing/linters/bin:$$PATH" python3 tests/lint/scripts.py
 
-## What .ci/run calls beside lint, as root
+## The tests of a change, as root
 
 test: ## cargo test --workspace as a user without root, then test-interop and test-driver
 	$(CARGO) --config "$(USER_RUNNER)" test --workspace --no-fail-fast

@@ -7,6 +7,7 @@
 #
 #   EVENTS            for `days`, which runs only when it is named: some of the events of tests/lab/days
 #   STAGES            for `guide`, likewise: the stages of tests/lab/guide that lose a backend. `walk` is the first one
+#   HOMING_PROFILE    `debug` if the package has the programs of the tests
 #   HOMING_RELEASED   the last release's package: upgraded from under load, with its sockets in another directory
 #
 # Each systemd runs in a control group and in namespaces of its own: processes, mounts, network with a loopback interface
@@ -774,7 +775,9 @@ if [ "$releases" = days ] || [ "$releases" = guide ] || [ "$releases" = ansible 
     running=
     exit
 fi
-lintian --fail-on error,warning --tag-display-limit 0 "$package" > "$scratch/lint" 2>&1 &
+# The program of the tests is not position-independent (.cargo/rustc.sh).
+[ "${HOMING_PROFILE:-}" = debug ] && expected=hardening-no-pie || expected=
+lintian --fail-on error,warning --tag-display-limit 0 ${expected:+--suppress-tags "$expected"} "$package" > "$scratch/lint" 2>&1 &
 lint_pid=$!
 running="$running $lint_pid"
 for test in $tests; do

@@ -253,7 +253,8 @@ install_page() {
     open_page install.md
     take "apt install"
     commit=$(git -C "$here" rev-parse HEAD 2> /dev/null | cut -c 1-8)
-    [ -n "${HOMING_RELEASED:-}" ] || must grep -q "^homing [0-9.]* (${commit:-unknown})$" "$work/said"
+    [ "${HOMING_PROFILE:-}" != debug ] || commit=debug
+    must grep -q "^homing [0-9.]* (${commit:-unknown})$" "$work/said"
     must on "$proxy1" exists /usr/share/doc/homing/html/docs/start/install.html
     close_page
 }

@@ -76,7 +76,7 @@ const WORD_BY_WORD: [(&str, &str, &str); 27] = [
         "tests/lab/packages/start.sh",
         "config init",
     ),
-    ("homing demo", ".ci/run", "--release -- demo"),
+    ("homing demo", PACKAGES, "homing demo"),
     (
         "homing user trace ann",
         "tests/process/commands/trace.rs",
