@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use homing_core::evidence::Doubt;
 use homing_core::ring::{GivenUpConnection, LocalTask};
@@ -16,6 +17,9 @@ use parking_lot::Mutex;
 
 use crate::registry::LiveSession;
 
+/// How long a backend may take to accept the last bytes and close. Slow storage can pause its process for seconds. With
+/// the time for a last command and for a kick by doveadm, a move still ends within the default of `move_timeout`.
+pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Most given-up connections that wait for the ring with their users. It records no more than that.
 const MAX_GIVEN_UP: usize = 2000;
 

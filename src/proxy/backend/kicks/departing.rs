@@ -11,7 +11,7 @@ use homing_wire::ring::Closure;
 use parking_lot::Mutex;
 
 use super::round::LIST_TIMEOUT;
-use crate::thread::closing::CLOSE_TIMEOUT;
+use crate::backend::unclosed::CLOSE_TIMEOUT;
 
 /// How long one request counts. The ring repeats it five times a second, and holds up the logins for seconds more.
 const REQUEST_LASTS: Duration = Duration::from_secs(1);

@@ -32,16 +32,13 @@ use self::unresponsive::UnresponsiveBackends;
 use crate::backend::fenced::FencedBackends;
 use crate::backend::kicks::BackendKicks;
 use crate::backend::resets::ResetReason;
-use crate::backend::unclosed::UnclosedConnections;
+use crate::backend::unclosed::{CLOSE_TIMEOUT, UnclosedConnections};
 use crate::backend::unreachable::Unreachable;
 use crate::placement::Placement;
 use crate::registry::LiveSession;
 use crate::timers::{Timer, TimerQueue};
 use crate::token::Token;
 
-/// How long a backend may take to accept the last bytes and close. Slow storage can pause its process for seconds. With
-/// the time for a last command and for a kick by doveadm, a move still ends within the default of `move_timeout`.
-pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The close timeout for a backend that is down, and has let its last connections time out. A failover moves a hundred
 /// users at a time, and each hundred would otherwise wait the whole timeout for a frozen machine.
 const UNRESPONSIVE_TIMEOUT: Duration = Duration::from_millis(250);
