@@ -169,7 +169,7 @@ pub enum DelayReason {
     Weak,
     /// The user is being moved or its sessions are being ended.
     Killing,
-    /// The tag has no usable backend.
+    /// The tag has no usable backend, or the user must stay at a disabled one.
     NoBackend,
     /// `user_map` or the ring has not said yet where the user's home is.
     Home,

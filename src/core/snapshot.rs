@@ -45,7 +45,7 @@ impl BackendView {
     }
 }
 
-/// The state of a backend. Lookups need only its role, and whether it is switching or being evacuated.
+/// The state of a backend. Lookups need only its role, and whether its logins wait.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BackendState {
     /// Tag whose users it serves.
@@ -66,6 +66,8 @@ pub struct BackendState {
     pub is_switching: bool,
     /// The backend is down, and a flush moves its users on request: their logins wait for that.
     pub is_evacuating: bool,
+    /// `backend disable` has left users at the backend. They get no login there.
+    pub refuses_logins: bool,
     /// The backend's tag has a `promote_command`, which has not succeeded for it. It runs no mail server.
     pub is_dormant: bool,
 }
@@ -254,6 +256,12 @@ impl Snapshot {
     #[inline]
     pub fn is_switching(&self, slot: BackendSlot) -> bool {
         self.backend(slot).is_some_and(|it| it.shown.is_switching)
+    }
+
+    /// See [`BackendState::refuses_logins`].
+    #[inline]
+    pub fn refuses_logins(&self, slot: BackendSlot) -> bool {
+        self.backend(slot).is_some_and(|it| it.shown.refuses_logins)
     }
 
     /// The host name of a backend, if it was configured by one.

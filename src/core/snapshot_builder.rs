@@ -514,6 +514,7 @@ impl SnapshotBuilder {
                     emptied: backend.emptied,
                     role: self.role(backend),
                     is_evacuating: backend.down && self.evacuating.contains(&backend.id),
+                    refuses_logins: backend.is_being_disabled(&self.records),
                     is_dormant: self.is_dormant(backend),
                     is_switching: self.switching.contains(self.backends.tag_name(backend.tag))
                         || self.locators.is_unconfirmed(backend.id),

@@ -66,6 +66,14 @@ impl LastBackend {
     }
 }
 
+/// Why a flush has left users at a backend that refuses their logins.
+pub fn lockout(answer: Option<Answer>) -> CommandError {
+    match answer {
+        Some(Answer::Failed(RequestError::Command(CommandError::Disabling(cause)))) => *cause,
+        other => panic!("nobody is locked out: {other:?}"),
+    }
+}
+
 #[test]
 fn a_user_who_comes_back_at_once_gets_no_session_and_is_forgotten_everywhere() {
     let mut last = LastBackend::new();
@@ -85,9 +93,7 @@ fn the_flush_waits_for_the_lease_of_a_proxy_that_is_cut_off() {
     last.world.isolate(2);
     last.flush(Some(last.backend));
     assert_eq!(last.run(30), None);
-    let Some(Answer::Failed(RequestError::Command(CommandError::Held(_)))) = last.run(10) else {
-        panic!("the lost proxy may have left processes");
-    };
+    assert!(matches!(lockout(last.run(10)), CommandError::Held(_)));
     assert!(last.is_known(0) && last.is_known(1));
     last.world.ask(0, &Request::Overrule(last.backend));
     last.flush(Some(last.backend));
@@ -118,8 +124,7 @@ fn the_flush_fails_and_keeps_its_users_while_their_sessions_do_not_end() {
     let mut last = LastBackend::new();
     last.world.options.kick_time = 100_000 * SECOND;
     last.flush(Some(last.backend));
-    let refusal = CommandError::NotClosed(last.backend).into();
-    assert_eq!(last.run(90), Some(Answer::Failed(refusal)));
+    assert_eq!(lockout(last.run(90)), CommandError::NotClosed(last.backend));
     assert!((0..3).all(|proxy| last.is_known(proxy)));
 }
 

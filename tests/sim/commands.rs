@@ -217,6 +217,9 @@ impl World {
     /// Each request is answered once.
     pub fn replied(&mut self, n: usize, ticket: Ticket, answer: &Answer) {
         say!(self, "[{n}] {ticket:?}: {answer:?}");
+        if ticket == Ticket::UNAWAITED {
+            return;
+        }
         let at = self.nodes[n].at(n);
         let asked = self.asked.remove(&ticket);
         match asked {

@@ -13,6 +13,7 @@ use homing_core::ring::{
 };
 use homing_wire::identity::BackendId;
 
+use crate::closing::lockout;
 use crate::failover::Site;
 use crate::farm::Defect;
 use crate::node::backend_ip;
@@ -170,6 +171,13 @@ impl Scene<'_> {
         self.site.world.known_at(0, user).unwrap().0 != self.backend
     }
 
+    /// Whether any proxy would send a login of the user to a backend.
+    fn is_served(&mut self) -> bool {
+        let world = &mut *self.site.world;
+        let hash = UserHash(world.users[self.user].hash);
+        (0..world.options.proxies).any(|n| world.login_goes_to(n, hash).is_some())
+    }
+
     /// The user logs in again and again, so that the judge sees where she may go.
     fn wait(&mut self, time: u64) {
         for _ in 0..time.div_ceil(5 * SECOND) {
@@ -200,7 +208,11 @@ impl Scene<'_> {
 
     /// Returns the flush that completes `backend disable` for the user's backend.
     fn disable_all_backends(&mut self) -> Request {
-        for backend in (0..BACKENDS).map(backend_ip) {
+        self.disable((0..BACKENDS).map(backend_ip))
+    }
+
+    fn disable(&mut self, backends: impl IntoIterator<Item = BackendId>) -> Request {
+        for backend in backends {
             let down = Request::Command(TierCommand::Down(backend));
             assert_eq!(self.site.command(&down), Some(Answer::Done));
         }
@@ -344,13 +356,82 @@ fn behind_login_processes_a_user_stays_while_the_backend_lists_her() {
                 ..
             }
         ));
+        scene.site.wait(SECOND);
+        let session = scene.site.world.open_lasting_session(0, scene.user);
+        scene.site.world.table(0).registry.connections.clear();
         scene.drain();
-        scene.wait(2 * MINUTE);
+        scene.site.wait(6 * MINUTE);
         assert!(scene.has_left(neighbour) && !scene.has_left(scene.user));
+        assert!(scene.site.world.sessions.contains_key(&session));
         assert_eq!(scene.drain_state(), DrainState::Held);
         scene.site.world.processes.stuck.clear();
-        scene.wait(5 * MINUTE);
+        scene.site.world.end_processes_at(scene.backend, true);
+        scene.wait(20 * SECOND);
         assert!(scene.has_left(scene.user));
+    }
+}
+
+#[test]
+fn behind_login_processes_a_who_that_times_out_is_no_evidence() {
+    for (proxies, overrules) in [(1, false), (3, false), (3, true)] {
+        let mut world = world(proxies, 1, false, |_| {});
+        let mut scene = relayed_scene(&mut world);
+        scene.site.world.processes.is_doveadm_silent = true;
+        assert_eq!(doubt(scene.try_move()), Doubt::Reset);
+        scene.site.wait(SECOND);
+        let session = scene.site.world.open_lasting_session(0, scene.user);
+        scene.site.world.table(0).registry.connections.clear();
+        assert_eq!(doubt(scene.try_move()), Doubt::Reset);
+        assert!(scene.site.world.sessions.contains_key(&session));
+        match overrules {
+            true => scene.overrule(),
+            false => scene.site.world.processes.is_doveadm_silent = false,
+        }
+        scene.assert_moves_within(2 * SECOND);
+    }
+}
+
+#[test]
+fn a_disabled_backend_refuses_the_users_who_stay_until_they_have_moved() {
+    for proxies in [1, 3] {
+        let mut world = world(proxies, 1, false, |_| {});
+        let mut scene = Scene::new(&mut world, false);
+        let neighbour = scene.neighbour();
+        scene.site.world.processes.stuck.insert(scene.user);
+        let flush = scene.disable([scene.backend]);
+        lockout(scene.site.command(&flush));
+        assert!(scene.site.world.upgrade(0, Transferred::Whole));
+        scene.site.wait(MINUTE);
+        assert!(scene.has_left(neighbour) && !scene.has_left(scene.user));
+        assert!(!scene.is_served() && scene.pages());
+
+        scene.site.world.processes.stuck.clear();
+        if proxies == 1 {
+            // The upgrade has given her connection up.
+            scene.site.world.end_processes_at(scene.backend, false);
+            scene.overrule();
+        }
+        scene.site.wait(15 * SECOND);
+        assert!(scene.has_left(scene.user) && scene.is_served());
+        let records = &scene.site.world.table(0).snapshot.records;
+        assert_eq!(records.count(RecordKind::Disabling), 0);
+    }
+}
+
+#[test]
+fn a_backend_that_was_enabled_again_serves_its_users_also_while_it_is_down() {
+    let mut world = world(3, 1, false, |_| {});
+    let mut scene = Scene::new(&mut world, false);
+    scene.site.world.processes.stuck.insert(scene.user);
+    let flush = scene.disable([scene.backend]);
+    lockout(scene.site.command(&flush));
+    for command in [TierCommand::Up, TierCommand::Down] {
+        let answer = scene
+            .site
+            .command(&Request::Command(command(scene.backend)));
+        assert_eq!(answer, Some(Answer::Done));
+        scene.site.wait(10 * SECOND);
+        assert!(scene.is_served() && !scene.has_left(scene.user));
     }
 }
 
@@ -418,7 +499,8 @@ fn the_last_backend_forgets_its_users_only_when_it_has_closed_their_connections(
         (scene.site.world.processes.stuck).extend(is_stuck.then_some(scene.user));
         let flush = scene.disable_all_backends();
         if is_stuck {
-            let answer = scene.site.command(&flush);
+            let cause = lockout(scene.site.command(&flush));
+            let answer = Some(Answer::Failed(cause.into()));
             assert!(matches!(obstacle(answer), Obstacle::Overdue(_)));
             assert!(!scene.has_left(scene.user));
 
@@ -426,7 +508,7 @@ fn the_last_backend_forgets_its_users_only_when_it_has_closed_their_connections(
             scene.site.world.ask(0, &flush);
             assert!(scene.site.world.upgrade(0, Transferred::Whole));
             scene.site.wait(MINUTE);
-            assert!(!scene.has_left(scene.user));
+            assert!(!scene.has_left(scene.user) && !scene.is_served());
 
             scene.site.world.processes.stuck.clear();
             scene.site.wait(5 * SECOND);
@@ -740,10 +822,14 @@ fn a_backend_without_known_users_is_emptied_only_when_its_who_has_named_the_othe
                 max: None,
             });
             assert_eq!(answer == Some(Answer::Done), has_doveadm);
-            assert!(has_doveadm != scene.has_held_hash_ring() && !scene.pages());
+            assert!(has_doveadm != scene.has_held_hash_ring() && has_doveadm != scene.pages());
             scene.site.wait(5 * SECOND);
         }
-        assert_eq!(scene.displaced(&users) > 0, has_doveadm);
+        let is_refused = !has_doveadm && !drains;
+        let (refused, served): (Vec<_>, Vec<_>) =
+            (users.iter()).partition(|(_, backend)| is_refused && *backend == scene.backend);
+        assert!(scene.places(&refused).iter().all(Option::is_none));
+        assert_eq!(scene.displaced(&served) > 0, has_doveadm);
         assert_eq!(scene.site.world.has_orphans_at(scene.backend), !has_doveadm);
     }
 }
@@ -874,6 +960,19 @@ impl Site<'_> {
         }
     }
 
+    /// An operator disables a backend for a while.
+    fn disable_backend(&mut self) {
+        let backend = backend_ip(self.world.rng.index(BACKENDS));
+        self.command(&Request::Command(TierCommand::Down(backend)));
+        self.command(&Request::ResetUsers {
+            backend: Some(backend),
+            max: None,
+        });
+        self.draw_fault_or_command();
+        self.wait(20 * SECOND);
+        self.command(&Request::Command(TierCommand::Up(backend)));
+    }
+
     /// An operator disables all backends, and enables them again.
     fn empty_all_backends(&mut self) {
         let first = self.world.rng.index(BACKENDS);
@@ -965,6 +1064,8 @@ fn run(seed: u64, print: bool) -> Outcome {
                 site.draw_loss_or_weight();
             } else if seed % 8 == 4 && site.world.rng.percent(15) {
                 site.empty_all_backends();
+            } else if seed % 8 == 2 && site.world.rng.percent(25) {
+                site.disable_backend();
             } else {
                 site.draw_fault_or_command();
             }

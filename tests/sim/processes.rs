@@ -34,6 +34,7 @@ pub struct Remnant {
     holder: Option<At>,
     /// For how much longer the process runs. 0: it has ended, and the proxy has not learnt that.
     life: u64,
+    was_kicked: bool,
 }
 
 /// The processes at all backends.
@@ -43,6 +44,8 @@ pub struct Processes {
     pub has_doveadm: bool,
     /// The proxy whose doveadm settings are wrong.
     pub without_doveadm: Option<usize>,
+    /// The backends answer no doveadm command, whatever else they do.
+    pub is_doveadm_silent: bool,
     /// The processes of these users hang in the storage: they close nothing, and survive a kick.
     pub stuck: BTreeSet<usize>,
     /// The backends without power. They are silent, and have no process.
@@ -65,6 +68,10 @@ pub struct Unclosed {
     kicks: BTreeMap<(UserHash, BackendId), Option<Mono>>,
     ordered: Vec<(UserHash, BackendId)>,
     watched: BTreeMap<(UserHash, BackendId), Watch>,
+    /// The users for whom the ring has asked whether a kick can work, and the answers.
+    looks: BTreeMap<(UserHash, BackendId), Option<bool>>,
+    /// The backends whose silence gives no further connection up.
+    silent: BTreeSet<BackendId>,
     /// The backends whose `who` the ring has asked for, and the answers with their times.
     listings: BTreeMap<BackendId, Option<(Mono, Vec<UserHash>)>>,
     /// The backends that are fenced, or switched off as an operator says.
@@ -149,10 +156,24 @@ impl BackendConnections for SimTable {
 
     fn backend_is_off(&mut self, backend: BackendId) {
         self.unclosed.stopped.push(backend);
+        self.unclosed.silent.insert(backend);
+    }
+
+    fn has_doveadm_at(&self, backend: BackendId) -> bool {
+        self.can_kick_at(backend)
     }
 
     fn can_kick_at(&self, _: BackendId) -> bool {
         self.unclosed.doveadm.unwrap_or(true)
+    }
+
+    fn is_worth_kicking(&mut self, user: UserHash, backend: BackendId) -> Option<bool> {
+        if self.unclosed.doveadm.is_none() {
+            return Some(true);
+        }
+        let answer = self.unclosed.looks.remove(&(user, backend)).flatten();
+        (self.unclosed.looks).extend(answer.is_none().then_some(((user, backend), None)));
+        answer
     }
 
     fn kick_at(&mut self, user: UserHash, backend: BackendId) -> Option<Mono> {
@@ -207,6 +228,7 @@ impl World {
             backend: session.backend,
             holder,
             life: if is_off { 0 } else { LONGEST_LIFE },
+            was_kicked: false,
         });
     }
 
@@ -339,6 +361,7 @@ impl World {
             self.list_users(n, backend);
         }
         self.look_for_watched_users(n);
+        self.look_for_survivors(n);
         let mut overdue = BTreeSet::new();
         for remnant in &mut self.processes.remnants {
             let backend = remnant.backend;
@@ -363,8 +386,27 @@ impl World {
         !self.farm.is_cut(n, backend) && !self.farm.defects.contains_key(&backend)
     }
 
+    fn reaches_doveadm(&self, n: usize, backend: BackendId) -> bool {
+        self.reaches(n, backend) && !self.processes.is_doveadm_silent
+    }
+
+    fn look_for_survivors(&mut self, n: usize) {
+        let mut looks = std::mem::take(&mut self.table(n).unclosed.looks);
+        looks.retain(|_, answer| answer.is_none());
+        for (&(user, backend), answer) in &mut looks {
+            let is_hers = |whose: usize, at| (self.users[whose].hash, at) == (user.0, backend);
+            let mut remnants = self.processes.remnants.iter();
+            let has_survivor =
+                remnants.any(|it| it.was_kicked && it.life > 0 && is_hers(it.user, it.backend));
+            let is_spared =
+                has_survivor && (self.sessions.values()).any(|it| is_hers(it.user, it.backend));
+            *answer = Some(self.reaches_doveadm(n, backend) && !is_spared);
+        }
+        self.table(n).unclosed.looks = looks;
+    }
+
     fn list_users(&mut self, n: usize, backend: BackendId) {
-        if !self.reaches(n, backend) {
+        if !self.reaches_doveadm(n, backend) {
             return;
         }
         let all = self.processes.remnants.iter();
@@ -378,23 +420,36 @@ impl World {
         let now = self.nodes[n].clocks(self.now).mono;
         let mut watched = std::mem::take(&mut self.table(n).unclosed.watched);
         watched.retain(|_, watch| now < watch.last_asked.after(SECOND));
+        let mut silent = std::mem::take(&mut self.table(n).unclosed.silent);
+        silent.retain(|&backend| !self.reaches_doveadm(n, backend));
         for (&(user, backend), watch) in &mut watched {
+            if !self.reaches_doveadm(n, backend) {
+                watch.lingers = false;
+                let all = GivenUpConnection {
+                    user: None,
+                    ..given_up(user, backend)
+                };
+                let unclosed = &mut self.table(n).unclosed;
+                (unclosed.given_up).extend(silent.insert(backend).then_some(all));
+                continue;
+            }
             let remnants = self.processes.remnants.iter().filter(|it| it.life > 0);
             let sessions = self.sessions.values().map(|it| (it.user, it.backend));
             let mut processes = remnants.map(|it| (it.user, it.backend)).chain(sessions);
-            watch.lingers = self.reaches(n, backend)
-                && processes.any(|(whose, at)| (self.users[whose].hash, at) == (user.0, backend));
+            watch.lingers =
+                processes.any(|(whose, at)| (self.users[whose].hash, at) == (user.0, backend));
             if watch.lingers && watch.since.after(CLOSE_TIMEOUT) <= now {
                 watch.since = now;
                 let unclosed = &mut self.table(n).unclosed;
                 unclosed.given_up.push(given_up(user, backend));
             }
         }
-        self.table(n).unclosed.watched = watched;
+        let unclosed = &mut self.table(n).unclosed;
+        (unclosed.watched, unclosed.silent) = (watched, silent);
     }
 
     fn kick_at_backend(&mut self, n: usize, user: UserHash, backend: BackendId) {
-        if !self.reaches(n, backend) {
+        if !self.reaches_doveadm(n, backend) {
             return;
         }
         let Processes {
@@ -404,6 +459,7 @@ impl World {
         for remnant in remnants.iter_mut().filter(|it| it.backend == backend) {
             if self.users[remnant.user].hash == user.0 && remnant.life > 0 {
                 is_listed = true;
+                remnant.was_kicked = true;
                 if !stuck.contains(&remnant.user) {
                     remnant.life = 0;
                 }

@@ -119,6 +119,7 @@ impl World {
                 RecordKind::Serving,
                 RecordKind::GivenUp,
                 RecordKind::LostRing,
+                RecordKind::Disabling,
             ]
             .into_iter()
             .flat_map(|kind| snapshot.records.unsaved_lines(kind))

@@ -250,6 +250,11 @@ impl Drain {
             sessions_fixed: None,
         }
     }
+
+    /// See [`DrainRow::is_held`].
+    pub fn is_held(&self) -> bool {
+        self.state.as_deref() == Some(DrainRow::HELD)
+    }
 }
 
 /// Why a user is where it is, under one tag.

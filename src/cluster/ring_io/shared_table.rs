@@ -88,11 +88,21 @@ impl BackendConnections for SharedTable {
 
     fn backend_is_off(&mut self, backend: BackendId) {
         self.mail.fenced_backends.record(backend, clock::mono());
+        self.mail.backend_kicks.backend_is_off(backend);
+    }
+
+    fn has_doveadm_at(&self, backend: BackendId) -> bool {
+        let snapshot = self.user_table.snapshot();
+        self.mail.backend_kicks.has_port_at(backend, &snapshot)
     }
 
     fn can_kick_at(&self, backend: BackendId) -> bool {
         let snapshot = self.user_table.snapshot();
         self.mail.backend_kicks.can_kick_at(backend, &snapshot)
+    }
+
+    fn is_worth_kicking(&mut self, user: UserHash, backend: BackendId) -> Option<bool> {
+        self.mail.backend_kicks.is_worth_kicking(user, backend)
     }
 
     fn kick_at(&mut self, user: UserHash, backend: BackendId) -> Option<Mono> {

@@ -539,6 +539,7 @@ fn names_fit(id: BackendId, tag: &[u8], name: Option<&str>) -> Result<(), Backen
     Err(BackendError::NamesTooLong(id))
 }
 
+pub(crate) mod disabling;
 mod merge;
 mod stamps;
 

@@ -241,8 +241,8 @@ findings! {
         next: "homing backend health", see: "docs/guides/nfs.md#when-the-command-fails";
     /// Switch the backend off, or repair it. With `health_fence_command` Homing does the first by itself.
     failover_held(backend, users, why): ProxyWarning, No, own: Partly,
-        text: "{users} cannot leave backend {backend}, which is down: {why}. health_fence_command ends such a wait \
-               unattended",
+        text: "{users} cannot leave backend {backend}, which is down: {why}. After a failure health_fence_command \
+               ends such a wait unattended",
         next: "homing backend show {backend}", see: "docs/guides/nfs.md#when-a-user-may-move";
     /// The users are served at that backend meanwhile, and the drain tries again.
     drain_held(backend, users, why): ProxyWarning, AtRisk,

@@ -58,11 +58,13 @@ pub enum RecordKind {
     TestedAccount = 10,
     /// A backend's weight in the hash ring of a lost proxy. See [`crate::evidence::LostRing`].
     LostRing = 11,
+    /// `backend disable` has left users at a backend. The key is its id, and the text the time when it went down.
+    Disabling = 12,
 }
 
 impl RecordKind {
     /// All kinds, by their numbers.
-    pub const ALL: [RecordKind; 12] = [
+    pub const ALL: [RecordKind; 13] = [
         RecordKind::Suspension,
         RecordKind::Failover,
         RecordKind::Ban,
@@ -75,6 +77,7 @@ impl RecordKind {
         RecordKind::PasswordTest,
         RecordKind::TestedAccount,
         RecordKind::LostRing,
+        RecordKind::Disabling,
     ];
 
     /// The kind with this number. `None`: a later release has added it.

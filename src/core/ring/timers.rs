@@ -37,6 +37,8 @@ pub(crate) enum Timer {
     Evidence,
     /// Give the flushes a turn.
     Flushes,
+    /// Flush the disabled backends again that still have users.
+    Disabling,
     /// Expire evacuations, and repeat the requests for moves.
     Evacuations,
     /// Ask the ring again how fast planned moves may be.

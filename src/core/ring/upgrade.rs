@@ -93,6 +93,7 @@ impl Transfer for RecordsToTransfer<'_> {
             RecordKind::PasswordTest,
             RecordKind::TestedAccount,
             RecordKind::LostRing,
+            RecordKind::Disabling,
         ];
         let unsaved = kinds.map(|kind| records.unsaved_lines(kind));
         writer.write(&Vec::from_iter(unsaved.into_iter().flatten()));

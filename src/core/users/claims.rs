@@ -28,8 +28,8 @@ impl Home {
         let backend = slot.and_then(|slot| snapshot.backend(slot));
         match backend {
             Some(backend) if backend.shown.is_switching => Home::Wait(DelayReason::Killing),
-            Some(backend) => Home::At(backend.id),
-            None => Home::Nowhere,
+            Some(backend) if !backend.shown.refuses_logins => Home::At(backend.id),
+            Some(_) | None => Home::Nowhere,
         }
     }
 }

@@ -163,6 +163,9 @@ impl Shard {
         if entry.is_killing() || snapshot.is_switching(entry.backend()) {
             return Login::wait(DelayReason::Killing);
         }
+        if snapshot.refuses_logins(entry.backend()) {
+            return Login::wait(DelayReason::NoBackend);
+        }
         if entry.is_weak() {
             return Login::wait(DelayReason::Weak);
         }
@@ -185,7 +188,8 @@ impl Shard {
         if !snapshot.synced || snapshot.half_doubts(None, key) {
             return Login::wait(DelayReason::NotSynced);
         }
-        let Some(backend) = snapshot.place(key) else {
+        let place = snapshot.place(key);
+        let Some(backend) = place.filter(|&slot| !snapshot.refuses_logins(slot)) else {
             return Login::wait(DelayReason::NoBackend);
         };
         if snapshot.is_switching(backend) {
@@ -356,6 +360,9 @@ fn known(entry: &mut Entry, via: Via, now: Wall, snapshot: &Snapshot) -> Login {
     }
     if awaits_move(entry, snapshot) {
         return Login::of(Decision::Wait(DelayReason::Killing), Note::MoveFirst);
+    }
+    if snapshot.refuses_logins(entry.backend()) {
+        return Login::wait(DelayReason::NoBackend);
     }
     if snapshot.half_doubts(Some(entry), entry.key()) {
         return Login::wait(DelayReason::NotSynced);

@@ -28,6 +28,11 @@ impl UserList {
         self.users.keys().map(Vec::as_slice)
     }
 
+    /// Each name with its process ids.
+    pub fn processes(&self) -> impl Iterator<Item = (&[u8], &[u32])> {
+        self.users.iter().map(|(name, pids)| (&**name, &**pids))
+    }
+
     /// Whether the backend has listed exactly this name.
     pub fn contains(&self, name: &[u8]) -> bool {
         self.users.contains_key(name)

@@ -94,6 +94,9 @@ pub struct DrainRow {
 }
 
 impl DrainRow {
+    /// The state of [`DrainRow::is_held`].
+    pub const HELD: &str = "held";
+
     /// Whether no user is left (docs/protocol/admin.md, drains).
     pub fn is_done(&self) -> bool {
         self.state == "done"
@@ -101,7 +104,7 @@ impl DrainRow {
 
     /// Whether users stay because their processes may still run.
     pub fn is_held(&self) -> bool {
-        self.state == "held"
+        self.state == DrainRow::HELD
     }
 }
 

@@ -5,11 +5,12 @@ use std::process::Command;
 
 use homing_kit::e2e::dovecot::HOMING;
 use homing_kit::e2e::{
-    BACKENDS, Case, Client, DirectorPlacement, DirectorTier, DirectorTierSpec, User, backend_ports,
+    BACKENDS, Case, Client, DirectorPlacement, DirectorTier, DirectorTierSpec, PATIENCE, User,
+    backend_ports, wait_until,
 };
 use homing_kit::standalone::homing::run;
 
-use super::kicks::{idle, number};
+use super::kicks::{expect_unharmed, idle, number};
 use crate::interop::rig::cases::{ALL_23, ALL_24};
 
 #[test]
@@ -48,7 +49,13 @@ fn move_beside_stopped_process(case: Case) {
         said.contains("a connection of ann was not closed"),
         "{said}"
     );
-    assert_eq!(number(&tier.visit(&mut client, "imap", "ann")), home);
+
+    // Another attempt spares her new session.
+    let mut again = Client::new();
+    let session = idle(&tier, &mut again, "ann");
+    assert_eq!(number(&session), home);
+    assert_eq!(move_from("ann", home).0, 75);
+    expect_unharmed(&mut again, "ann", &session);
 
     // A process that works ends with its session.
     let of_bob = number(&idle(&tier, &mut client, "bob"));
@@ -59,5 +66,13 @@ fn move_beside_stopped_process(case: Case) {
     tier.backends[home].signal_service("imap", libc::SIGCONT);
     let (status, _, said) = move_from("ann", home);
     assert_eq!(status, 0, "{said}");
-    assert_ne!(number(&tier.visit(&mut client, "imap", "ann")), home);
+    let new = number(&tier.visit(&mut client, "imap", "ann"));
+    assert_ne!(new, home);
+
+    // Without anvil `who` gets no answer.
+    tier.backends[new].signal_service("anvil", libc::SIGSTOP);
+    let (status, _, said) = move_from("ann", new);
+    tier.backends[new].signal_service("anvil", libc::SIGCONT);
+    assert!(status == 75 && said.contains("overrule"), "{said}");
+    wait_until("ann can move", PATIENCE, || move_from("ann", new).0 == 0);
 }

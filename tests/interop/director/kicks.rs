@@ -87,7 +87,7 @@ fn expect_end(heartbeat: &Heartbeat, client: &mut Client, user: &str) {
 }
 
 /// The session is there, and where it was.
-fn expect_unharmed(client: &mut Client, user: &str, home: &str) {
+pub(crate) fn expect_unharmed(client: &mut Client, user: &str, home: &str) {
     assert_eq!(client.session("imap.done", user)["ok"], true, "{user}");
     let answer = client.session("imap.whereami", user);
     assert_eq!(answer["backend"], *home, "{answer}");

@@ -156,15 +156,19 @@ fn a_user_stays_until_her_backend_closes_and_is_disconnected_once() {
     let _served = Client::log_in(tier.imap(2), "ann");
     tier.answer(0, &["backend", "health", "overrule", &old]);
     let said = tier.expect(&["backend", "disable", &old], TEMPORARY, cause);
-    assert!(said.contains("The backend stays down"), "{said}");
+    assert!(
+        said.contains("Logins at the disabled backend fail"),
+        "{said}"
+    );
     assert!(is_at(&tier, &old));
     assert_eq!(resets(&tier.proxies[0], "timeout"), "0.0");
 
+    let response = Client::connect(tier.imap(0)).0.ask("a LOGIN ann secret");
+    assert!(response.starts_with("a NO [UNAVAILABLE]"), "{response}");
+
     drop(stuck);
-    wait_until("ann can move", || {
-        tier.run(0, &["backend", "disable", &old]).0 == 0
-    });
-    assert!(is_at(&tier, &new));
+    wait_until("ann has moved without a command", || is_at(&tier, &new));
+    tier.answer(0, &["backend", "disable", &old]);
 }
 
 #[test]

@@ -90,8 +90,7 @@ pub(crate) fn disable(common: &AdminOptions, target: &Target<'_>) -> Done {
             let outcome = print(common, &mut client, targets.zip(flushes).collect())?;
             if is_unfinished {
                 eprintln!(
-                    "The backend stays down, but its remaining users can still log in there. Repeat the command to move \
-                     them, or undo it with `homing backend enable`"
+                    "The backend stays down. Repeat the command until it succeeds, or undo it with `homing backend enable`"
                 );
             }
             Ok(outcome)

@@ -122,7 +122,7 @@ impl BackendRow {
                 .as_ref()
                 .map(|operator| format!(" by {operator}")),
         );
-        if drain.state.as_deref() == Some("held") {
+        if drain.is_held() {
             text += ". The drain is held, since old processes may still run: `homing status` has the cause";
         }
         Some(safe(&text) + ".")

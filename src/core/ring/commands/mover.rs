@@ -10,6 +10,7 @@ use crate::ring::driver::Table;
 use crate::ring::evidence::{self, Evidence};
 use crate::ring::moves::UserMoves;
 use crate::ring::moves::leaving::{MoveStart, next_backend};
+use crate::ring::records::RecordKeeper;
 use crate::ring::tier::TierState;
 use crate::ring::tier::questions::{Plan, QuietPurpose};
 use crate::{Mono, UserKey};
@@ -53,6 +54,7 @@ pub(crate) struct Mover<'a, T> {
     pub quiet: &'a mut QuietQuestions,
     pub pace: &'a mut TierPace,
     pub evidence: &'a Evidence,
+    pub records: &'a mut RecordKeeper,
     pub table: &'a mut T,
 }
 

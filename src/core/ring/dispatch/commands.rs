@@ -3,7 +3,8 @@
 use std::num::NonZeroU32;
 use std::ops::RangeInclusive;
 
-use crate::backends::{BackendError, NewBackend};
+use crate::backends::{BackendError, NewBackend, disabling};
+use crate::records::RecordKind;
 use crate::ring::backends::Fate;
 use crate::ring::backends::commands::{SetWeight, add_named, discover, set_down, set_weight};
 use crate::ring::commands::{Admission, FlushCommand};
@@ -269,9 +270,12 @@ impl Ring {
                 discover(&names, tag, &mut self.tier);
                 Ok(())
             }
-            TierCommand::Up(ip) => set_down(*ip, false, by, tier),
+            TierCommand::Up(ip) => set_down(*ip, false, by, tier).map(|()| self.end_disabling(*ip)),
             TierCommand::Down(ip) => set_down(*ip, true, by, tier),
-            TierCommand::Remove(ip) => self.backend_lines.drop_by_command(*ip, Fate::Removed, tier),
+            TierCommand::Remove(ip) => {
+                let result = self.backend_lines.drop_by_command(*ip, Fate::Removed, tier);
+                result.map(|()| self.end_disabling(*ip))
+            }
             TierCommand::ForgetUsers(ip) => {
                 self.backend_lines.drop_by_command(*ip, Fate::Emptied, tier)
             }
@@ -304,6 +308,12 @@ impl Ring {
                 self.remove_proxy(first.ok_or(CommandError::UnknownProxy)?, table)
             }
         }
+    }
+
+    fn end_disabling(&mut self, backend: BackendId) {
+        let key = disabling::key(backend);
+        self.records
+            .lift(RecordKind::Disabling, &key, &mut self.tier);
     }
 
     fn move_user<T: Table>(

@@ -47,9 +47,11 @@ impl Ring {
         let now = self.tier.now().mono;
         let known = self.moves.departures().held_users(now);
         let new = self.evidence.held_new_users(now);
-        // New users are served at a disabled backend that answers.
+        // After `disable --keep-users` new users are served at a backend that answers.
         let is_waiting = |held: &HeldUsers| {
+            let backend = self.backends().find(held.backend);
             !self.evidence.answers(held.backend, &self.tier)
+                || backend.is_some_and(|it| it.is_being_disabled(self.tier.records()))
                 || self.tier.drains().is_active(held.backend)
         };
         // Where known users stay too, they are the ones to name.
@@ -161,8 +163,8 @@ impl Ring {
             };
             *closure = own.max(*closure);
             // For a user with a record the asker sends the `who`.
-            let has_record = self.evidence.given_up().keeping(user, backend).is_some();
-            if watches && *closure == Closure::Free && !has_record {
+            let has_record = || self.evidence.given_up().keeping(user, backend).is_some();
+            if watches && *closure == Closure::Free && !has_record() {
                 *closure = table.proxy().watch_at(user, backend);
             }
         }

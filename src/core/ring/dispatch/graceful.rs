@@ -179,6 +179,7 @@ impl Ring {
             quiet: &mut self.quiet,
             pace: &mut self.pace,
             evidence: &self.evidence,
+            records: &mut self.records,
             table,
         };
         let is_synced = mover.tier.is_synced();

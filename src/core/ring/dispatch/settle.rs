@@ -71,6 +71,7 @@ impl Ring {
             quiet: &mut self.quiet,
             pace: &mut self.pace,
             evidence: &self.evidence,
+            records: &mut self.records,
             table,
         };
         self.flushes.advance(
@@ -79,11 +80,13 @@ impl Ring {
             &mut self.evacuations,
             &mut mover,
         );
+        let is_upgrading = self.interrupted.is_upgrading();
+        self.flushes.retry_disabled(is_upgrading, mover.tier);
         self.evacuations.disconnect_clients(mover.tier, mover.table);
         self.flushes.show(mover.tier);
         mover.tier.show_drains();
         self.backend_lines.forget_emptied(mover.tier, mover.table);
-        drains::turn::advance(self.interrupted.is_upgrading(), &mut mover);
+        drains::turn::advance(is_upgrading, &mut mover);
     }
 
     /// Sends the users that peers do not know yet, and then the SYNCs that must not overtake them.

@@ -34,7 +34,7 @@ pub enum OpenConnections {
 pub struct GivenUpConnection {
     /// The backend.
     pub backend: BackendId,
-    /// The user's hash and name. `None`: there were too many to keep.
+    /// The user's hash and name. `None`: any user of the backend may have had one.
     pub user: Option<(UserHash, Vec<u8>)>,
     /// Why it was given up.
     pub doubt: Doubt,
@@ -59,8 +59,15 @@ pub trait BackendConnections {
     /// An operator says that a backend is switched off, so its present connections have no process.
     fn backend_is_off(&mut self, backend: BackendId);
 
+    /// Whether the doveadm port of a backend is configured.
+    fn has_doveadm_at(&self, backend: BackendId) -> bool;
+
     /// Whether the doveadm port of a backend is configured, and is not known to fail.
     fn can_kick_at(&self, backend: BackendId) -> bool;
+
+    /// Whether a new `who` justifies closing a user's sessions for a kick. It does not if it fails, or if it lists her new
+    /// session beside a process that has survived a kick. `None`: it is under way.
+    fn is_worth_kicking(&mut self, user: UserHash, backend: BackendId) -> Option<bool>;
 
     /// Has a backend end the processes of a user, if that is possible within a second. Returns when the last `who` was
     /// sent that has lacked the user.
@@ -72,7 +79,7 @@ pub trait BackendConnections {
     /// | result | `who` |
     /// |---|---|
     /// | [`Closure::Open`] | lists the user, or is under way |
-    /// | [`Closure::Watched`] | has lacked the user, or has timed out: at each further proxy that would take as long |
+    /// | [`Closure::Watched`] | has lacked the user, or has timed out. The first timeout gives all connections there up |
     /// | [`Closure::Free`] | has failed otherwise, and may work at another proxy |
     fn watch_at(&mut self, user: UserHash, backend: BackendId) -> Closure;
 

@@ -261,10 +261,13 @@ pub enum CommandError {
     TasksUnknown,
     /// With fencing: a flush has kicked users who have no other backend, and some proxy has not confirmed that in time.
     #[error(
-        "not all proxies have confirmed that the sessions at backend {0} have ended, so its users can still log in \
-         there and get mail. Check `homing proxy list`, and repeat the command"
+        "not all proxies have confirmed that the sessions at backend {0} have ended. Check `homing proxy list`, and \
+         repeat the command"
     )]
     NotClosed(BackendId),
+    /// For this reason a flush has left users at a backend that is down.
+    #[error("{0}. Logins at the disabled backend fail meanwhile")]
+    Disabling(Box<CommandError>),
     /// With fencing: this proxy is not in a ring with a majority, or does not know yet that it is.
     #[error(
         "this proxy is not part of a majority (director_fencing), or does not know it yet: try again in 10 s, or give \

@@ -136,9 +136,13 @@ impl Evidence {
     }
 
     /// Whether a `who` can stand for the close of connections that no proxy sees: those of Dovecot's login processes. A
-    /// backend that does not respond has a record instead, until it is known to be stopped.
+    /// backend that does not respond has a record instead, until it is known to be stopped. Without a health check only
+    /// the `who` notices that, so even a port that fails is asked.
     pub fn can_watch_at(&self, backend: BackendId, proxy: &impl BackendConnections) -> bool {
-        proxy.can_kick_at(backend) && self.responds(backend) != Some(false)
+        match self.responds(backend) {
+            Some(responds) => responds && proxy.can_kick_at(backend),
+            None => proxy.has_doveadm_at(backend),
+        }
     }
 
     /// The records in force, as of the last [`Evidence::advance`].

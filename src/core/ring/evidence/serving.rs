@@ -59,6 +59,11 @@ impl Serving {
         serving_proxies(tier).any(|proxy| proxy != tier.mesh.me())
     }
 
+    /// Whether this proxy is the lowest of those that may have connections.
+    pub fn is_lowest(tier: &TierState) -> bool {
+        serving_proxies(tier).min() == Some(tier.mesh.me())
+    }
+
     /// The process before this one has handed over its sessions. Or, with `false`, the lease has expired.
     pub fn set_announced(&mut self, is_announced: bool) {
         self.is_announced = is_announced;

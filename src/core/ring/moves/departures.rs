@@ -7,6 +7,7 @@
 //! | closing | holds up logins, and ends sessions | the backend has closed all connections |
 //!
 //! Where a record keeps the user and the backend has a doveadm port, a kick and a `who` without her replace the record.
+//! Her sessions are closed for that only if a first `who` shows that it can work.
 //! Otherwise the user stays, and nobody has to undo anything.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,8 +36,6 @@ pub(crate) const LONGEST_LOOK: Duration = FENCED_AFTER.saturating_add(Duration::
 const KICK_TIME: Duration = Duration::from_secs(5);
 /// A drain leaves a user who has stayed alone for this long. Each attempt holds up her deliveries for 5 s.
 const REST: Duration = Duration::from_secs(15);
-/// The rest after a kick without effect. Each such attempt disconnects the user.
-const REST_AFTER_KICK: Duration = Duration::from_mins(5);
 /// The users who have stayed at a backend are forgotten when no command has asked for one for this long.
 const REMEMBERED_FOR: Duration = Duration::from_secs(20);
 
@@ -347,11 +346,7 @@ impl Departures {
         if let Verdict::Stays(obstacle) = &verdict {
             self.released
                 .extend(departure.is_closing.then_some((from, key)));
-            let rest = match obstacle {
-                Obstacle::GivenUp { .. } if departure.kicked.is_some() => REST_AFTER_KICK,
-                _ => REST,
-            };
-            self.note_stay(key, from, obstacle.clone(), now + rest, now);
+            self.note_stay(key, from, obstacle.clone(), now + REST, now);
         } else if let Some(stayed) = self.stayed.get_mut(&from) {
             stayed.users.remove(&key);
         }
@@ -432,7 +427,12 @@ impl Departure {
                     let until = self.deadline.min(since + patience);
                     return (!may_pass(&obstacle, until, now)).then_some(Verdict::Stays(obstacle));
                 }
-                _ if !self.is_closing => {
+                kept if !self.is_closing => {
+                    if let Some((obstacle, _)) = kept
+                        && !proxy.is_worth_kicking(key.hash, self.from)?
+                    {
+                        return Some(Verdict::Stays(obstacle));
+                    }
                     self.is_closing = true;
                     self.since = now;
                     self.deadline = now + patience;

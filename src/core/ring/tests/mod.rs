@@ -139,8 +139,16 @@ impl BackendConnections for Users {
 
     fn backend_is_off(&mut self, _: BackendId) {}
 
+    fn has_doveadm_at(&self, backend: BackendId) -> bool {
+        self.can_kick_at(backend)
+    }
+
     fn can_kick_at(&self, _: BackendId) -> bool {
         false
+    }
+
+    fn is_worth_kicking(&mut self, _: UserHash, _: BackendId) -> Option<bool> {
+        Some(true)
     }
 
     fn kick_at(&mut self, _: UserHash, _: BackendId) -> Option<Mono> {

@@ -1,4 +1,10 @@
-//! Users whose processes must be gone before their move is announced. Their logins wait at all proxies meanwhile.
+//! Users whose processes must be gone before their move is announced.
+//!
+//! | request | the user's logins | the backend gets |
+//! |---|---|---|
+//! | look | go on | a `who`, which shows whether a kick can help |
+//! | watch | wait at all proxies | a `who` until that lacks her |
+//! | kick | wait at all proxies | the same, and kicks |
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,6 +17,7 @@ use homing_wire::ring::Closure;
 use parking_lot::Mutex;
 
 use super::round::LIST_TIMEOUT;
+use super::survivors::{ListedUsers, Survivors};
 use crate::backend::unclosed::CLOSE_TIMEOUT;
 
 /// How long one request counts. The ring repeats it five times a second, and holds up the logins for seconds more.
@@ -18,6 +25,7 @@ const REQUEST_LASTS: Duration = Duration::from_secs(1);
 /// How long the silence of a port counts. The next round has timed out by then, so a flush waits only once.
 const SILENCE_LASTS: Duration = LIST_TIMEOUT.saturating_mul(2);
 
+/// A request for a watch or a kick.
 #[derive(Clone, Copy)]
 struct Request {
     /// When the request was first made, or its connection last given up.
@@ -29,12 +37,29 @@ struct Request {
     absent_at: Option<Mono>,
 }
 
+#[derive(Clone, Copy)]
+struct Look {
+    since: Mono,
+    until: Mono,
+    is_worth_kicking: Option<bool>,
+}
+
+/// A round that has failed. That counts for all users.
+struct Failure {
+    is_silence: bool,
+    until: Mono,
+}
+
 /// The requests for one backend.
 #[derive(Default)]
 struct Requests {
     by_user: BTreeMap<UserHash, Request>,
-    /// What the last round says of all users, if it has failed, and until when that counts.
-    failure: Option<(Closure, Mono)>,
+    looks: BTreeMap<UserHash, Look>,
+    failure: Option<Failure>,
+    /// Since the last list the backend's connections were given up, or an operator has said that it is off. Giving them
+    /// up again would undo an overrule.
+    is_silence_known: bool,
+    survivors: Survivors,
 }
 
 impl Requests {
@@ -50,6 +75,20 @@ impl Requests {
         self.by_user.insert(user, request);
         (known.is_none(), request)
     }
+
+    /// The failure of the last round. It lasts while the ring asks, since the next round may be half a minute away.
+    fn failure(&mut self, now: Mono) -> Option<&Failure> {
+        let failure = self.failure.as_mut().filter(|it| now < it.until)?;
+        failure.until = failure.until.max(now + REQUEST_LASTS);
+        Some(failure)
+    }
+
+    /// Whether later requests depend on anything here.
+    fn has_history(&self, now: Mono) -> bool {
+        self.failure.as_ref().is_some_and(|it| now < it.until)
+            || self.is_silence_known
+            || !self.survivors.is_empty()
+    }
 }
 
 /// The ring's requests for a `who` and for kicks, which the kick thread reads.
@@ -60,6 +99,24 @@ pub(super) struct DepartingUsers {
 }
 
 impl DepartingUsers {
+    /// Makes or repeats a request for a look. Returns whether it is new, and the result of
+    /// [`homing_core::ring::BackendConnections::is_worth_kicking`].
+    pub fn look(&self, user: UserHash, backend: BackendId, now: Mono) -> (bool, Option<bool>) {
+        let mut all = self.by_backend.lock();
+        let requests = all.entry(backend).or_default();
+        let known = requests.looks.remove(&user).filter(|it| now < it.until);
+        if let Some(answer) = known.and_then(|it| it.is_worth_kicking) {
+            return (false, Some(answer));
+        }
+        let look = Look {
+            since: known.map_or(now, |it| it.since),
+            until: now + REQUEST_LASTS,
+            is_worth_kicking: None,
+        };
+        requests.looks.insert(user, look);
+        (known.is_none(), requests.failure(now).map(|_| false))
+    }
+
     /// Makes or repeats a request for a kick. Returns whether it is new, and when a `who` has last lacked the user.
     pub fn kick(&self, user: UserHash, backend: BackendId, now: Mono) -> (bool, Option<Mono>) {
         let mut all = self.by_backend.lock();
@@ -67,22 +124,32 @@ impl DepartingUsers {
         (is_new, request.absent_at)
     }
 
-    /// Makes or repeats a request for a `who` alone. Returns whether it is new, and the result of
+    /// Makes or repeats a request for a watch. Returns whether it is new, and the result of
     /// [`homing_core::ring::BackendConnections::watch_at`].
     pub fn watch(&self, user: UserHash, backend: BackendId, now: Mono) -> (bool, Closure) {
         let mut all = self.by_backend.lock();
         let requests = all.entry(backend).or_default();
         let (is_new, request) = requests.renew(user, false, now);
-        let closure = match &mut requests.failure {
-            _ if request.absent_at >= Some(request.since) => Closure::Watched,
-            Some((closure, until)) if now < *until => {
-                // The next round may be half a minute away.
-                *until = request.until.max(*until);
-                *closure
+        if request.absent_at >= Some(request.since) {
+            return (is_new, Closure::Watched);
+        }
+        let closure = match requests.failure(now) {
+            None => Closure::Open,
+            Some(failure) if !failure.is_silence => Closure::Free,
+            Some(_) => {
+                if !std::mem::replace(&mut requests.is_silence_known, true) {
+                    self.give_up(backend, None);
+                }
+                Closure::Watched
             }
-            _ => Closure::Open,
         };
         (is_new, closure)
+    }
+
+    /// An operator says that a backend is switched off. That counts until its next list.
+    pub fn backend_is_off(&self, backend: BackendId) {
+        let mut all = self.by_backend.lock();
+        all.entry(backend).or_default().is_silence_known = true;
     }
 
     /// Whether any request for a backend is in force. Those that are not are forgotten.
@@ -92,8 +159,9 @@ impl DepartingUsers {
             return false;
         };
         requests.by_user.retain(|_, request| now < request.until);
-        let has_requests = !requests.by_user.is_empty();
-        if !has_requests && requests.failure.is_none_or(|(_, until)| until <= now) {
+        requests.looks.retain(|_, look| now < look.until);
+        let has_requests = !requests.by_user.is_empty() || !requests.looks.is_empty();
+        if !has_requests && !requests.has_history(now) {
             all.remove(&backend);
         }
         has_requests
@@ -105,39 +173,67 @@ impl DepartingUsers {
         request.is_some_and(|request| request.kicks && now < request.until)
     }
 
-    /// Takes the names in a `who` that was sent at `asked`.
-    pub fn listed(&self, backend: BackendId, names: &BTreeMap<UserHash, &[u8]>, asked: Mono) {
+    /// Whether [`DepartingUsers::listed`] has any use for a backend's list.
+    pub fn needs_list(&self, backend: BackendId) -> bool {
+        self.by_backend.lock().contains_key(&backend)
+    }
+
+    /// Takes a `who` that was sent at `asked`.
+    pub fn listed(&self, backend: BackendId, listed: &ListedUsers<'_>, asked: Mono) {
         let mut all = self.by_backend.lock();
         let Some(requests) = all.get_mut(&backend) else {
             return;
         };
         requests.failure = None;
+        requests.is_silence_known = false;
+        let survivors = &mut requests.survivors;
+        survivors.follow(listed);
         for (&user, request) in &mut requests.by_user {
-            let name = names.get(&user);
+            let name = listed.name(user);
             request.absent_at = name.is_none().then_some(asked);
-            let is_overdue = !request.kicks && request.since + CLOSE_TIMEOUT <= asked;
-            if let Some(name) = name.filter(|_| is_overdue && asked < request.until) {
+            let Some(name) = name.filter(|_| asked < request.until) else {
+                continue;
+            };
+            if request.kicks {
+                survivors.add(user, listed, asked);
+            } else if request.since + CLOSE_TIMEOUT <= asked {
                 request.since = asked;
-                self.given_up.lock().push(GivenUpConnection {
-                    backend,
-                    user: Some((user, name.to_vec())),
-                    doubt: Doubt::Reset,
-                });
+                self.give_up(backend, Some((user, name)));
+            }
+        }
+        for (&user, look) in &mut requests.looks {
+            if look.since <= asked && asked < look.until {
+                look.is_worth_kicking = Some(!survivors.has_new_session(user, listed));
+                if survivors.take_renewal(user, asked) {
+                    self.give_up(backend, listed.name(user).map(|name| (user, name)));
+                }
             }
         }
     }
 
     /// A round at the backend has failed.
-    pub fn failed(&self, backend: BackendId, is_silent: bool, now: Mono) {
+    pub fn failed(&self, backend: BackendId, is_silence: bool, now: Mono) {
         if let Some(requests) = self.by_backend.lock().get_mut(&backend) {
-            requests.failure = Some(match is_silent {
-                true => (Closure::Watched, now + SILENCE_LASTS),
-                false => (Closure::Free, now + REQUEST_LASTS),
-            });
+            let until = now
+                + if is_silence {
+                    SILENCE_LASTS
+                } else {
+                    REQUEST_LASTS
+                };
+            requests.failure = Some(Failure { is_silence, until });
         }
     }
 
-    /// The watched users whose processes have not ended in time, since the last call.
+    /// `user`: as in [`GivenUpConnection::user`].
+    fn give_up(&self, backend: BackendId, user: Option<(UserHash, &[u8])>) {
+        self.given_up.lock().push(GivenUpConnection {
+            backend,
+            user: user.map(|(hash, name)| (hash, name.to_vec())),
+            doubt: Doubt::Reset,
+        });
+    }
+
+    /// The connections whose processes were not seen to end, since the last call.
     pub fn take_given_up(&self) -> Vec<GivenUpConnection> {
         std::mem::take(&mut self.given_up.lock())
     }
@@ -158,13 +254,34 @@ mod tests {
         Mono(0) + Duration::from_millis(milliseconds)
     }
 
+    /// A `who` in which Ann has these processes.
+    fn list(users: &DepartingUsers, pids: &[u32], asked: u64) {
+        let row = (!pids.is_empty()).then_some(((ANN, &b"ann"[..]), pids));
+        users.listed(
+            backend(),
+            &ListedUsers(row.into_iter().collect()),
+            at(asked),
+        );
+    }
+
+    fn given_up(users: &DepartingUsers) -> Vec<Option<UserHash>> {
+        let all = users.take_given_up().into_iter();
+        all.map(|it| Some(it.user?.0)).collect()
+    }
+
+    fn look(users: &DepartingUsers, pids: &[u32], now: u64) -> Option<bool> {
+        assert_eq!(users.look(ANN, backend(), at(now)), (true, None));
+        list(users, pids, now);
+        users.look(ANN, backend(), at(now)).1
+    }
+
     #[test]
     fn only_a_who_after_the_request_shows_that_a_user_is_gone() {
         let users = DepartingUsers::default();
         assert_eq!(users.watch(ANN, backend(), at(100)), (true, Open));
-        users.listed(backend(), &BTreeMap::new(), at(50));
+        list(&users, &[], 50);
         assert_eq!(users.watch(ANN, backend(), at(200)), (false, Open));
-        users.listed(backend(), &BTreeMap::new(), at(250));
+        list(&users, &[], 250);
         assert_eq!(users.watch(ANN, backend(), at(300)), (false, Watched));
         assert_eq!(users.watch(ANN, backend(), at(2000)), (true, Open));
     }
@@ -172,30 +289,58 @@ mod tests {
     #[test]
     fn a_watched_user_is_not_kicked_and_is_given_up_after_the_close_timeout() {
         let users = DepartingUsers::default();
-        let names = BTreeMap::from([(ANN, &b"ann"[..])]);
         for now in (0..6000).step_by(500) {
             assert_eq!(users.watch(ANN, backend(), at(now)).1, Open);
             assert!(!users.must_kick(ANN, backend(), at(now)));
-            users.listed(backend(), &names, at(now));
-            let given_up = Vec::from_iter(users.take_given_up().into_iter().flat_map(|it| it.user));
-            let expected = (now == 5000).then(|| (ANN, b"ann".to_vec()));
-            assert_eq!(given_up, Vec::from_iter(expected));
+            list(&users, &[17], now);
+            let expected = (now == 5000).then_some(Some(ANN));
+            assert_eq!(given_up(&users), Vec::from_iter(expected));
         }
     }
 
     #[test]
-    fn a_port_that_fails_holds_nobody_until_it_works_again() {
-        for (is_silent, closure, later) in [(true, Watched, 5000), (false, Free, 500)] {
+    fn silence_gives_all_connections_up_once_and_another_failure_none() {
+        for (is_silence, closure, later) in [(true, Watched, 5000), (false, Free, 500)] {
             let users = DepartingUsers::default();
-            users.watch(ANN, backend(), at(0));
-            users.failed(backend(), is_silent, at(2000));
-            assert!(!users.has_requests(backend(), at(2000)));
-            for now in (2000 + later..20_000).step_by(500) {
-                assert_eq!(users.watch(ANN, backend(), at(now)).1, closure);
+            for began in [0, 30_000] {
+                assert_eq!(users.watch(ANN, backend(), at(began)).1, Open);
+                users.failed(backend(), is_silence, at(began + 2000));
+                assert!(!users.has_requests(backend(), at(began + 2000)));
+                for now in (began + 2000 + later..began + 20_000).step_by(500) {
+                    assert_eq!(users.watch(ANN, backend(), at(now)).1, closure);
+                    assert_eq!(users.look(ANN, backend(), at(now)).1, Some(false));
+                }
+                assert_eq!(given_up(&users), Vec::from_iter(is_silence.then_some(None)));
+                list(&users, &[17], began + 30_000);
             }
-            let now = at(20_000);
-            users.listed(backend(), &BTreeMap::from([(ANN, &b"ann"[..])]), now);
-            assert_eq!(users.watch(ANN, backend(), now).1, Open);
         }
+    }
+
+    #[test]
+    fn the_silence_of_a_backend_that_is_off_gives_nothing_up() {
+        let users = DepartingUsers::default();
+        users.backend_is_off(backend());
+        users.failed(backend(), true, at(5000));
+        assert_eq!(users.watch(ANN, backend(), at(6000)).1, Watched);
+        assert_eq!(given_up(&users), []);
+    }
+
+    #[test]
+    fn a_new_session_is_spared_while_a_kicked_process_runs() {
+        let users = DepartingUsers::default();
+        assert_eq!(look(&users, &[17, 18], 0), Some(true));
+        users.kick(ANN, backend(), at(100));
+        list(&users, &[17, 18], 200);
+        list(&users, &[17], 400);
+        assert!(!users.has_requests(backend(), at(2000)));
+
+        assert_eq!(look(&users, &[17, 19], 20_000), Some(false));
+        assert_eq!(given_up(&users), [Some(ANN)]);
+        assert_eq!(look(&users, &[17], 40_000), Some(true));
+        assert_eq!(given_up(&users), []);
+        assert_eq!(look(&users, &[17, 18], 700_000), Some(false));
+        assert_eq!(given_up(&users), [Some(ANN)]);
+        assert_eq!(look(&users, &[18], 2_000_000), Some(true));
+        assert_eq!(given_up(&users), []);
     }
 }

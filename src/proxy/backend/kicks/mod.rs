@@ -15,6 +15,7 @@
 //! | `report` | the log and the metrics |
 //! | `returns` | backends that come back into service |
 //! | `round` | one connection |
+//! | `survivors` | processes that a kick has not ended |
 //! | `sweep` | the search for all users of a backend who live elsewhere |
 //! | `worker` | the thread's loop |
 
@@ -27,6 +28,7 @@ mod queue;
 mod report;
 mod returns;
 mod round;
+mod survivors;
 mod sweep;
 mod worker;
 
@@ -103,12 +105,30 @@ impl BackendKicks {
         }
     }
 
+    /// Whether the doveadm port of a backend is configured.
+    pub fn has_port_at(&self, backend: BackendId, snapshot: &Snapshot) -> bool {
+        self.access.load().is_some()
+            && tag_of(backend, snapshot).is_some_and(|tag| self.requests_for(tag).is_some())
+    }
+
     /// Whether the doveadm port of a backend is configured, and has not failed its last check.
     pub fn can_kick_at(&self, backend: BackendId, snapshot: &Snapshot) -> bool {
         let fails = |port: &Probed| port.address.id() == backend;
-        self.access.load().is_some()
-            && tag_of(backend, snapshot).is_some_and(|tag| self.requests_for(tag).is_some())
-            && !self.failing_ports.load().iter().any(fails)
+        self.has_port_at(backend, snapshot) && !self.failing_ports.load().iter().any(fails)
+    }
+
+    /// See [`homing_core::ring::BackendConnections::is_worth_kicking`].
+    pub fn is_worth_kicking(&self, user: UserHash, backend: BackendId) -> Option<bool> {
+        self.pass_on(self.departing.look(user, backend, clock::mono()), backend)
+    }
+
+    /// See [`homing_core::ring::BackendConnections::backend_is_off`].
+    pub fn backend_is_off(&self, backend: BackendId) {
+        if let Some(requests) = self.requests.get() {
+            self.departing.backend_is_off(backend);
+            // Failed rounds are repeated, so the backend's return is noticed.
+            requests.send(KickRequest::Departing(backend));
+        }
     }
 
     /// See [`homing_core::ring::BackendConnections::kick_at`].
@@ -129,7 +149,7 @@ impl BackendKicks {
         known
     }
 
-    /// The connections of the watched users whose processes have not ended in time, since the last call.
+    /// The connections of departing users whose processes were not seen to end, since the last call.
     pub fn take_given_up(&self) -> Vec<GivenUpConnection> {
         self.departing.take_given_up()
     }

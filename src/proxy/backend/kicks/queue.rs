@@ -17,6 +17,7 @@ use super::places::Places;
 use super::report::KickReport;
 use super::returns::ReturnGuard;
 use super::round::RoundError;
+use super::survivors::ListedUsers;
 use super::sweep::Sweep;
 use crate::registry::LiveSession;
 
@@ -188,10 +189,10 @@ impl KickQueue {
             let users = unassigned.flat_map(|name| places.hashes_of(name));
             self.listings.put(self.backend, asked, users.collect());
         }
-        if self.has_departing {
-            let by_hash = |name| places.hashes_of(name).map(|hash| (hash, name));
-            let names = list.names().flat_map(by_hash).collect();
-            self.departing.listed(self.backend, &names, asked);
+        if self.departing.needs_list(self.backend) {
+            let by_hash = |(name, pids)| places.hashes_of(name).map(|hash| ((hash, name), pids));
+            let listed = ListedUsers(list.processes().flat_map(by_hash).collect());
+            self.departing.listed(self.backend, &listed, asked);
         }
         if self.release_settled(list, asked, places) {
             for user in self.leaving.values_mut().filter(|user| !user.was_kicked) {

@@ -14,7 +14,7 @@ use super::{BackendFlush, Findings, MAX_STRANDED, add_late_users, kick_everywher
 use crate::evidence::Obstacle;
 use crate::ring::backends::{BackendLines, Fate};
 use crate::ring::commands::mover::Mover;
-use crate::ring::driver::{Table, Ticket};
+use crate::ring::driver::Table;
 use crate::ring::evidence;
 use crate::ring::leases::{Barrier, FENCED_AFTER, Renewal, RollOutcome, Rule};
 use crate::ring::mesh::Mesh;
@@ -104,10 +104,7 @@ impl BackendFlush {
     /// it orders that.
     pub(super) fn locks_out(&self, backend: BackendId, tier: &TierState) -> bool {
         let known = tier.backends().find(backend);
-        self.is_named
-            && self.ticket < Ticket::FIRST_OF_HOST_NAMES
-            && self.is_forced_at(backend, tier)
-            && known.is_some_and(|known| !tier.has_substitute(known))
+        self.disables(backend, tier) && known.is_some_and(|known| !tier.has_substitute(known))
     }
 
     /// Begins the departure of a stranded user whom the flush is to forget. She needs the same evidence as for a move,
@@ -175,6 +172,7 @@ impl BackendFlush {
                 None => self.unconfirmed = Some(backend),
             }
             self.not_emptied.push(backend);
+            self.record_result(backend, true, mover);
             self.findings = Findings::default();
             self.backends.pop_front();
             return false;

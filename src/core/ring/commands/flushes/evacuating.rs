@@ -39,14 +39,14 @@ impl Flushes {
         }
     }
 
-    /// Ends health's flushes whose backend is back, and activates deferred ones as far as there is room. Such a flush
-    /// would go on as a rebalance against the weight of the slow start, and end working sessions.
+    /// Ends the automatic flushes of which a backend is back, and activates deferred ones as far as there is room. Such a
+    /// flush would go on as a rebalance against the weight of the slow start, and end working sessions.
     pub(super) fn review(&mut self, replies: &mut Replies, tier: &mut TierState) {
         // Stranded users are half done: their kicks must still be sent.
         let is_void = |flush: &mut BackendFlush| {
-            flush.ticket.asker() == Asker::Health
+            (flush.ticket.asker() == Asker::Health || flush.is_retry())
                 && flush.stranded.is_empty()
-                && !flush.is_evacuation(tier)
+                && flush.evacuated(tier).count() < flush.backends.len().max(1)
         };
         let active = self.active.extract_if(.., is_void);
         for flush in Vec::from_iter(active.chain(self.deferred.extract_if(.., is_void))) {
@@ -116,8 +116,9 @@ impl Flushes {
                 if flush.urgent.is_overloaded(now) {
                     flush.findings.has_missed_announcement = true;
                 } else {
-                    // Under a limit the clients would come back faster than their users can move.
-                    let share = (!flush.is_limited(mover.tier)).then_some(flush.announcements);
+                    // Otherwise the clients would come back faster than their users can move.
+                    let can_keep_up = !flush.is_limited(mover.tier) && !flush.is_retry();
+                    let share = can_keep_up.then_some(flush.announcements);
                     flush.announcements = flush.announcements.wrapping_add(1);
                     for backend in backends {
                         evacuations.announce(backend, share, mover.tier);

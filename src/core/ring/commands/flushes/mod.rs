@@ -1,7 +1,7 @@
 //! Flushes: the users of a backend are moved to where the hash ring would place them, a bounded number at a time
 //! (docs/protocol/ring.md, moves). `evacuating` has what is special about backends that are down, and `pacing` how fast
-//! users leave the others. `closing` forgets, with fencing, the users who have nowhere to go, and `holding` counts those
-//! who must stay.
+//! users leave the others. `closing` forgets, with fencing, the users who have nowhere to go, `holding` counts those
+//! who must stay, and `disabling` refuses their logins at a disabled backend.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::num::NonZeroU32;
@@ -30,6 +30,7 @@ use homing_wire::ring::{Broadcast, Hash, Task};
 use homing_wire::upgrade_state::{FlushPace, GracefulAction, WaitingCommand};
 
 mod closing;
+mod disabling;
 mod evacuating;
 mod holding;
 mod last_check;
@@ -143,13 +144,13 @@ impl Flushes {
         }
     }
 
-    /// Ends operators' flushes without an answer, and returns what is left of each. Health and host names begin theirs
-    /// again by themselves.
+    /// Ends operators' flushes without an answer, and returns what is left of each. The others begin again by
+    /// themselves.
     pub fn take_for_upgrade(&mut self, mesh: &mut Mesh) -> Vec<WaitingCommand> {
         // Stranded users are half done: their kicks must still be sent. But an upgrade cancels their departures, without
         // which they must not be forgotten.
         let can_wait = |flush: &mut BackendFlush| {
-            flush.ticket < Ticket::FIRST_OF_HOST_NAMES
+            flush.ticket < Ticket::UNAWAITED
                 && (flush.stranded.is_empty() || flush.holding.has_departures())
         };
         let taken = self
@@ -168,14 +169,13 @@ impl Flushes {
     ///
     /// Making the list again after each backend would be quadratic in a long range, so an eighth of it may be finished.
     pub fn show(&mut self, tier: &mut TierState) {
-        let counts = self.active.iter();
-        let left = BTreeMap::from_iter(counts.map(|flush| (flush.ticket, flush.backends.len())));
+        let all = || self.active.iter().filter(|flush| !flush.is_retry());
+        let left = BTreeMap::from_iter(all().map(|flush| (flush.ticket, flush.backends.len())));
         let is_outdated = |(left, shown): (&usize, &usize)| *left < shown - shown / 8;
         let mut counts = left.values().zip(self.shown.values());
         if !left.keys().eq(self.shown.keys()) || counts.any(is_outdated) {
+            tier.show_flushing(all().flat_map(|flush| &flush.backends).copied().collect());
             self.shown = left;
-            let backends = self.active.iter().flat_map(|flush| &flush.backends);
-            tier.show_flushing(backends.copied().collect());
         }
     }
 
@@ -314,6 +314,8 @@ struct BackendFlush {
     not_emptied: Vec<BackendId>,
     /// The task of one such user, if a proxy has named one.
     staying_task: Option<Task>,
+    /// Users have stayed at a disabled backend, which refuses their logins.
+    has_locked_out: bool,
 }
 
 impl BackendFlush {
@@ -348,6 +350,7 @@ impl BackendFlush {
             staying: 0,
             not_emptied: Vec::new(),
             staying_task: None,
+            has_locked_out: false,
         }
     }
 
@@ -370,7 +373,9 @@ impl BackendFlush {
 
     fn finish(self, replies: &mut Replies, mesh: &mut Mesh) {
         let took = mesh.now().mono.since(self.begun);
-        mesh.log(Event::ResetOver(self.moved, self.backend_count, took));
+        if self.moved > 0 || !self.is_retry() {
+            mesh.log(Event::ResetOver(self.moved, self.backend_count, took));
+        }
         let result = match (self.unconfirmed, self.staying, self.staying_task) {
             (Some(backend), ..) => Err(CommandError::NotClosed(backend)),
             (None, 0, _) => self.holding.into_result(),
@@ -378,6 +383,10 @@ impl BackendFlush {
                 Err(CommandError::Stays(Box::new(Staying { count, task })))
             }
             (None, _, None) => Err(CommandError::TasksUnknown),
+        };
+        let result = match result {
+            Err(cause) if self.has_locked_out => Err(CommandError::Disabling(Box::new(cause))),
+            other => other,
         };
         replies.send(self.ticket, result.map_err(RequestError::Command), mesh);
     }
@@ -667,6 +676,7 @@ impl BackendFlush {
         }
         // Otherwise the users stay: one who is forgotten would be placed again without waiting for her sessions or tasks.
         let forgets_at_once = !tier.requires_evidence() && staying == 0;
+        let keeps_stranded = !stranded.is_empty() && !forgets_at_once;
         if !stranded.is_empty() {
             // The kicks come behind HOST-FLUSH, or new sessions would be left behind. They come before SYNC, after which
             // the users may be placed again.
@@ -702,6 +712,8 @@ impl BackendFlush {
             self.not_emptied
                 .extend((staying > 0 || has_held_users).then_some(backend));
             self.staying_task = task.or(self.staying_task.take());
+            let has_users = staying > 0 || has_held_users || keeps_stranded;
+            self.record_result(backend, has_users, mover);
         }
     }
 
