@@ -311,7 +311,7 @@ fn all_work(shown: &[Shown]) {
 }
 
 /// What a tier's numbers and sockets are on this machine.
-const SMALLER: [(&str, &str); 24] = [
+const SMALLER: [(&str, &str); 29] = [
     ("for i in 1 2 3 4 5", "for i in 1 2"),
     ("loadgen search", "loadgen search --time-limit 2"),
     ("--rate 20000", "--rate 500 --users 100 --seconds 1"),
@@ -326,6 +326,12 @@ const SMALLER: [(&str, &str); 24] = [
         "homing user kick ann; sleep 2",
     ),
     ("--storm 10 --watch 120", "--storm 0 --watch 0.3"),
+    ("--watch 300 --mail-rate 50", "--watch 1 --mail-rate 5"),
+    ("--connections 2000 ", "--connections 20 "),
+    (
+        "doveadm expunge",
+        "doveadm -c /etc/dovecot/backends.conf expunge",
+    ),
     ("--threads 4", "--threads 2"),
     // They stay for the next commands, and end with this machine.
     (
@@ -345,6 +351,8 @@ const SMALLER: [(&str, &str); 24] = [
     ("--hold 300", "--hold 1"),
     // How fast this machine is just now is not asked here.
     ("p99>250ms", "p99>60s"),
+    ("p99>1s", "p99>60s"),
+    ("p99>2s", "p99>60s"),
     ("30000", "20"),
     ("5000", "20"),
     ("$H", "$(pidof homing)"),
@@ -394,8 +402,12 @@ fn commands_of_the_load_generator_work() {
         .collect();
     assert!(shown.len() > 10, "{}", shown.len());
     // Results for the commands that read them.
-    let results = "mkdir -p old new; [ ! -e homing.json ] || for name in a b one two old/1 old/2 new/1 new/2; do \
-                   cp homing.json $name.json; done";
-    let wrong = try_all(&shown, || must(results), smaller);
+    let run =
+        "loadgen run --target imap:proxy.example:143 --accounts users.txt --rate 20 --seconds 1";
+    must(&format!(
+        "{run} --json one.json && {run} --json two.json && mkdir old new && \
+         for name in homing nginx dovecot a b old/1 old/2 new/1 new/2; do cp one.json $name.json; done"
+    ));
+    let wrong = try_all(&shown, || (), smaller);
     assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
 }

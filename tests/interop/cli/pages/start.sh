@@ -30,13 +30,13 @@ ip link set lo up
 ip route add local 10.0.0.0/8 dev lo
 # The backends that the pages add have no TLS, so Homing must see that they are at this machine.
 for number in 21 31; do ip address add "10.2.0.$number/32" dev lo; done
-echo '10.1.0.2 proxy.example' >> /etc/hosts
+echo '10.1.0.2 proxy.example proxy1.example proxy2.example' >> /etc/hosts
 
 # A certificate by an authority of its own.
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=ca \
     -keyout /run/ca.key -out /run/here/ca.pem
 openssl req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=proxy.example -keyout /etc/homing/key.pem -out /run/request
-printf 'subjectAltName=DNS:proxy.example,IP:10.1.0.2\n' > /run/names
+printf 'subjectAltName=DNS:proxy.example,DNS:proxy1.example,DNS:proxy2.example,IP:10.1.0.2\n' > /run/names
 openssl x509 -req -in /run/request -CA /run/here/ca.pem -CAkey /run/ca.key -CAcreateserial -days 2 -extfile /run/names \
     -out /etc/homing/cert.pem
 # The tokens of docs/operate/monitoring.md, of which alice has ours.
