@@ -347,6 +347,10 @@ fn a_proxy_without_mail_listeners_kicks_once_a_reload_brings_the_password() {
         "doveadm_backend_password_file",
         "users are not kicked at backends",
     ]);
+    wait_until("the status says so", PATIENCE, || {
+        let (_, status, _) = run(mixed.homing.site.admin_command(&["status"]));
+        status.contains("there is no password")
+    });
     let reload_with = |password: &str| {
         let reloads = || mixed.homing.log().matches("reload: done").count();
         let before = reloads();

@@ -75,6 +75,13 @@ impl DoveadmAccess {
         self.link_and_port(tag).is_some()
     }
 
+    /// The `doveadm_backend_port` of a tag that has no password for it.
+    pub(super) fn port_without_password(&self, tag: &[u8]) -> Option<u16> {
+        let link = self.link.of_tag(str::from_utf8(tag).ok());
+        let port = link.config().doveadm_backend_port;
+        (port > 0 && !self.reaches(tag)).then_some(port)
+    }
+
     /// Whether the backends of two tags have a password in common.
     pub fn have_same_password(&self, one: &[u8], other: &[u8]) -> bool {
         let [one, other] = [one, other].map(|tag| {

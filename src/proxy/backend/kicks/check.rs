@@ -40,11 +40,13 @@ const LISTS_AT_ONCE: usize = 16;
 /// Most users of a backend that are reported as unassigned.
 const MAX_UNASSIGNED: usize = 100;
 
+const NO_PASSWORD: &str = "there is no password: set doveadm_backend_password_file to a file that Homing can read, and reload";
+
 /// Finds the unassigned users in a backend's list.
 type Compare<'a> = &'a dyn Fn(BackendId, &UserList) -> Vec<String>;
 
 impl DoveadmAccess {
-    /// Logs in at those of `backends` that have a port and a password. With `compare` it also asks for their users.
+    /// Logs in at those of `backends` that have a port. With `compare` it also asks for their users.
     /// Blocks for some seconds.
     ///
     /// # Errors
@@ -56,7 +58,17 @@ impl DoveadmAccess {
         compare: Option<Compare<'_>>,
     ) -> io::Result<Vec<Probed>> {
         let at_once = compare.map_or(AT_ONCE, |_| LISTS_AT_ONCE);
-        let mut probed = BTreeMap::new();
+        let without_password = backends.iter().filter_map(|&backend| {
+            let port = self.port_without_password(tag_of(backend, snapshot)?)?;
+            let result = Probed {
+                address: BackendService::new(backend, port),
+                protocol: "doveadm",
+                failure: Some(ProbeFailure::Response(NO_PASSWORD.to_owned())),
+                unassigned_users: Vec::new(),
+            };
+            Some((backend, result))
+        });
+        let mut probed = BTreeMap::from_iter(without_password);
         // Each backend with its attempt. One returns to the list for each of its few passwords at most.
         let mut waiting = Vec::from_iter(backends.iter().map(|&backend| (backend, 0)));
         while !waiting.is_empty() {
