@@ -401,6 +401,8 @@ fn a_disabled_backend_refuses_the_users_who_stay_until_they_have_moved() {
         let flush = scene.disable([scene.backend]);
         lockout(scene.site.command(&flush));
         assert!(scene.site.world.upgrade(0, Transferred::Whole));
+        scene.site.wait(3 * SECOND);
+        assert!(scene.pages());
         scene.site.wait(MINUTE);
         assert!(scene.has_left(neighbour) && !scene.has_left(scene.user));
         assert!(!scene.is_served() && scene.pages());
@@ -431,8 +433,35 @@ fn a_backend_that_was_enabled_again_serves_its_users_also_while_it_is_down() {
             .command(&Request::Command(command(scene.backend)));
         assert_eq!(answer, Some(Answer::Done));
         scene.site.wait(10 * SECOND);
-        assert!(scene.is_served() && !scene.has_left(scene.user));
+        assert!(scene.is_served() && !scene.has_left(scene.user) && !scene.pages());
     }
+}
+
+#[test]
+fn a_flush_of_several_backends_counts_the_users_who_stay_at_each() {
+    let mut world = world(1, 1, false, |_| {});
+    let mut scene = Scene::new(&mut world, false);
+    let (first, second) = (scene.backend, scene.other());
+    scene.backend = second;
+    for user in [scene.neighbour(), scene.neighbour()] {
+        scene.site.world.open_lasting_session(0, user);
+        scene.site.world.processes.stuck.insert(user);
+    }
+    scene.site.world.processes.stuck.insert(scene.user);
+    scene.disable([first, second]);
+    let flush = Request::ResetRange {
+        backends: first.min(second)..=first.max(second),
+        max: None,
+    };
+    let CommandError::HeldAtSeveral(held, others) = lockout(scene.site.command(&flush)) else {
+        panic!("users stay at one backend only");
+    };
+    let expected = if held.backend == first {
+        (1, 2)
+    } else {
+        (2, 1)
+    };
+    assert_eq!((held.count, others), expected);
 }
 
 #[test]

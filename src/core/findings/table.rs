@@ -239,7 +239,8 @@ findings! {
     backend_unfenced(backend, status): ProxyWarning, AtRisk, own: Partly,
         text: "the users of backend {backend} fail temporarily until it is fenced: {status}",
         next: "homing backend health", see: "docs/guides/nfs.md#when-the-command-fails";
-    /// Switch the backend off, or repair it. With `health_fence_command` Homing does the first by itself.
+    /// Switch the backend off, or repair it. With `health_fence_command` Homing does the first by itself. At a
+    /// disabled backend that works, `homing backend enable` lets these users log in again.
     failover_held(backend, users, why): ProxyWarning, No, own: Partly,
         text: "{users} cannot leave backend {backend}, which is down: {why}. After a failure health_fence_command \
                ends such a wait unattended",

@@ -309,6 +309,9 @@ fn a_user_whom_a_crashed_proxy_has_not_saved_leaves_her_backend_only_after_a_kic
             "{verdict}"
         );
 
+        if !has_doveadm {
+            tier.mixed.give(&["backend", "enable", &first]);
+        }
         let _again = tier.log_in(PROXY, FORGOTTEN);
         let (elsewhere, _) = tier.mixed.backends[1].doveadm(&["who"]);
         assert_eq!(elsewhere.contains(FORGOTTEN), has_doveadm, "{elsewhere}");

@@ -37,9 +37,8 @@ impl Ring {
             }
             self.follow_verdicts(table);
         }
-        let (given_up, now) = (self.evidence.given_up(), self.tier.now().mono);
         let departures = self.moves.departures_mut();
-        departures.end_rests(|backend| given_up.has_any_at(backend), now);
+        departures.end_rests(self.evidence.given_up(), &self.tier);
     }
 
     /// See [`crate::ring::RingView::held_users`].

@@ -253,6 +253,9 @@ pub enum CommandError {
     /// Old processes may still have a mailbox open. Other users of a flush have moved.
     #[error("{0}")]
     Held(Box<HeldUsers>),
+    /// As [`CommandError::Held`], with the number of users who stay at further backends.
+    #[error("{0}. At other backends {1} more must stay: see `homing status`")]
+    HeldAtSeveral(Box<HeldUsers>, usize),
     /// No question has come round the ring in time.
     #[error(
         "a user was not moved, because not all proxies have said whether a delivery or command is under way. Check \

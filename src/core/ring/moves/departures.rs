@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::evidence::{HeldUsers, Obstacle};
+use crate::evidence::{GivenUp, HeldUsers, Obstacle};
 use crate::ring::commands::longest_wait;
 use crate::ring::driver::BackendConnections;
 use crate::ring::evidence::{Evidence, Serving};
@@ -86,6 +86,8 @@ struct Stayed {
     users: BTreeMap<UserKey, Mono>,
     obstacle: Obstacle,
     last_asked: Mono,
+    /// They were seen to be locked out by `backend disable`.
+    were_refused: bool,
 }
 
 /// See the module's page.
@@ -209,12 +211,16 @@ impl Departures {
         stayed.users.get(&key).is_some_and(|&until| now < until)
     }
 
-    /// Ends the rests at the backends where `has_cause` finds no record any more that has caused them.
-    pub fn end_rests(&mut self, has_cause: impl Fn(BackendId) -> bool, now: Mono) {
+    /// Forgets the users who have stayed at a backend, if its records of given-up connections are lifted, or its
+    /// `backend disable` is over.
+    pub fn end_rests(&mut self, given_up: &GivenUp, tier: &TierState) {
         self.stayed.retain(|&backend, stayed| {
-            let is_lifted =
-                matches!(stayed.obstacle, Obstacle::GivenUp { .. }) && !has_cause(backend);
-            !is_lifted && now < stayed.last_asked + REMEMBERED_FOR
+            let is_lifted = matches!(stayed.obstacle, Obstacle::GivenUp { .. })
+                && !given_up.has_any_at(backend);
+            let known = tier.backends().find(backend);
+            let is_refused = known.is_some_and(|it| it.is_being_disabled(tier.records()));
+            let is_over = std::mem::replace(&mut stayed.were_refused, is_refused) && !is_refused;
+            !is_lifted && !is_over && tier.now().mono < stayed.last_asked + REMEMBERED_FOR
         });
     }
 
@@ -325,6 +331,7 @@ impl Departures {
             users: BTreeMap::new(),
             obstacle: obstacle.clone(),
             last_asked: now,
+            were_refused: false,
         });
         let is_vague =
             obstacle == Obstacle::Overdue(None) && matches!(stayed.obstacle, Obstacle::Overdue(_));

@@ -18,18 +18,24 @@ use homing_wire::identity::BackendId;
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 impl Flushes {
-    /// Begins the next flush of the backends that are being disabled, if it is due and this proxy's task.
+    /// Begins the next flush of the backends that are being disabled, if it is due and this proxy's task. The first one is
+    /// due at once, since the status names the users who stay only after an attempt.
     pub fn retry_disabled(&mut self, is_upgrading: bool, tier: &mut TierState) {
         let now = tier.now().mono;
-        if tier.records().count(RecordKind::Disabling) == 0
-            || self.active.iter().any(BackendFlush::is_retry)
-        {
-            return tier.mesh.timers_mut().stop(Timer::Disabling);
-        }
+        let is_our_task = tier.records().count(RecordKind::Disabling) > 0
+            && !is_upgrading
+            && tier.is_synced()
+            && Serving::is_lowest(tier);
+        let is_running = self.active.iter().any(BackendFlush::is_retry);
         let timers = tier.mesh.timers_mut();
-        let is_due = timers.take_due(Timer::Disabling, now);
-        timers.start(Timer::Disabling, now + RETRY_PAUSE);
-        if !is_due || is_upgrading || !tier.is_synced() || !Serving::is_lowest(tier) {
+        if !is_our_task {
+            return timers.stop(Timer::Disabling);
+        }
+        if !is_running && timers.get(Timer::Disabling).is_some_and(|at| now < at) {
+            return;
+        }
+        timers.set(Timer::Disabling, now + RETRY_PAUSE);
+        if is_running {
             return;
         }
         let can_be_emptied = |backend: &&Backend| {

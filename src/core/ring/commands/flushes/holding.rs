@@ -29,8 +29,10 @@ pub(super) struct Holding {
     held: BTreeSet<UserKey>,
     /// A backend that must be empty, and keeps getting new users.
     new_users: Option<HeldUsers>,
-    /// Why one user stays, and how many do at the earlier backends.
+    /// The last backend at which users stay. They are counted when the flush is done with it.
     summary: Option<HeldUsers>,
+    /// How many users stay at all backends that the flush is done with.
+    total: usize,
 }
 
 impl Holding {
@@ -62,7 +64,7 @@ impl Holding {
         self.held.insert(key);
         self.summary = Some(HeldUsers {
             backend,
-            count: self.summary.as_ref().map_or(0, |before| before.count),
+            count: 0,
             obstacle: obstacle.clone(),
         });
         true
@@ -70,9 +72,10 @@ impl Holding {
 
     /// All users of a backend stay, and the flush is done with it.
     pub fn add_all(&mut self, backend: BackendId, count: usize, obstacle: Obstacle) {
+        self.total += count;
         self.summary = Some(HeldUsers {
             backend,
-            count: count + self.summary.as_ref().map_or(0, |before| before.count),
+            count,
             obstacle,
         });
     }
@@ -89,16 +92,22 @@ impl Holding {
     /// The flush goes on to its next backend. Returns whether users stay at this one.
     pub fn end_backend(&mut self) -> bool {
         let count = std::mem::take(&mut self.held).len();
-        if let Some(summary) = &mut self.summary {
-            summary.count += count;
+        self.total += count;
+        if let Some(summary) = self.summary.as_mut().filter(|_| count > 0) {
+            summary.count = count;
         }
         count > 0
     }
 
     pub fn into_result(self) -> Result<(), CommandError> {
         let held = self.summary.filter(|summary| summary.count > 0);
-        let held = held.or(self.new_users);
-        held.map_or(Ok(()), |held| Err(CommandError::Held(Box::new(held))))
+        let Some(held) = held.or(self.new_users).map(Box::new) else {
+            return Ok(());
+        };
+        Err(match self.total - held.count {
+            0 => CommandError::Held(held),
+            others => CommandError::HeldAtSeveral(held, others),
+        })
     }
 }
 
