@@ -442,12 +442,17 @@ fn a_flush_of_several_backends_counts_the_users_who_stay_at_each() {
     let mut world = world(1, 1, false, |_| {});
     let mut scene = Scene::new(&mut world, false);
     let (first, second) = (scene.backend, scene.other());
-    scene.backend = second;
-    for user in [scene.neighbour(), scene.neighbour()] {
-        scene.site.world.open_lasting_session(0, user);
-        scene.site.world.processes.stuck.insert(user);
+    let world = &mut *scene.site.world;
+    let at_second = (0..100).filter_map(|_| {
+        let user = stranger(world);
+        let backend = world.login_goes_to(0, UserHash(world.users[user].hash));
+        (backend == Some(second)).then_some(user)
+    });
+    for user in Vec::from_iter(at_second.take(2)) {
+        world.open_lasting_session(0, user);
+        world.processes.stuck.insert(user);
     }
-    scene.site.world.processes.stuck.insert(scene.user);
+    world.processes.stuck.insert(scene.user);
     scene.disable([first, second]);
     let flush = Request::ResetRange {
         backends: first.min(second)..=first.max(second),
