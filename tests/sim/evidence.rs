@@ -1004,7 +1004,13 @@ impl Site<'_> {
         });
         self.draw_fault_or_command();
         self.wait(20 * SECOND);
-        self.command(&Request::Command(TierCommand::Up(backend)));
+        let enable = Request::Command(TierCommand::Up(backend));
+        // A proxy that is cut off takes no command.
+        if self.command(&enable) != Some(Answer::Done) {
+            self.mend_all();
+            self.wait(MINUTE);
+            self.command(&enable);
+        }
     }
 
     /// An operator disables all backends, and enables them again.
