@@ -86,7 +86,7 @@ struct Stayed {
     users: BTreeMap<UserKey, Mono>,
     obstacle: Obstacle,
     last_asked: Mono,
-    /// They were seen to be locked out by `backend disable`.
+    /// Whether an unfinished `backend disable` refused logins at this backend in the last [`Departures::end_rests`].
     were_refused: bool,
 }
 
