@@ -477,7 +477,7 @@ pub struct OperatorConnection {
     pub ip: Option<IpAddr>,
     /// Who the client is, for the log.
     pub peer: AdminClient,
-    /// The client has sent its greeting.
+    /// `unread` does not begin with a greeting.
     pub is_greeted: bool,
     /// The client waits for the result of the [`WaitingCommand`] with this ticket.
     pub awaits: Option<u64>,

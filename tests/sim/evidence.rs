@@ -98,10 +98,20 @@ impl Site<'_> {
 
     /// Waits for the answer to a command at the first proxy that runs.
     fn command(&mut self, request: &Request) -> Option<Answer> {
-        let n = self.world.running_proxies().next()?;
         let ticket = Ticket(self.world.next_ticket);
+        self.answer_to(ticket, |world, n| world.ask(n, request))
+    }
+
+    /// As [`Site::command`], by `doveadm director`.
+    fn director_command(&mut self, request: &Request) -> Option<Answer> {
+        let ticket = self.world.next_ticket().of_director();
+        self.answer_to(ticket, |world, n| world.ask_with(n, ticket, request))
+    }
+
+    fn answer_to(&mut self, ticket: Ticket, ask: impl FnOnce(&mut World, usize)) -> Option<Answer> {
+        let n = self.world.running_proxies().next()?;
         self.world.watched = Some((ticket, None));
-        self.world.ask(n, request);
+        ask(self.world, n);
         for _ in 0..4 * 120 {
             if !self.world.asked.contains_key(&ticket) {
                 break;
@@ -186,10 +196,13 @@ impl Scene<'_> {
         }
     }
 
-    fn try_move(&mut self) -> Option<Answer> {
+    fn move_request(&self) -> Request {
         let hash = UserHash(self.site.world.users[self.user].hash);
-        let command = TierCommand::Move(hash, self.other());
-        self.site.command(&Request::Command(command))
+        Request::Command(TierCommand::Move(hash, self.other()))
+    }
+
+    fn try_move(&mut self) -> Option<Answer> {
+        self.site.command(&self.move_request())
     }
 
     fn assert_moves_within(&mut self, time: u64) {
@@ -349,18 +362,16 @@ fn behind_login_processes_a_user_stays_while_the_backend_lists_her() {
         let mut scene = relayed_scene(&mut world);
         let neighbour = scene.neighbour();
         scene.site.world.processes.stuck.insert(scene.user);
-        assert!(matches!(
-            obstacle(scene.try_move()),
-            Obstacle::GivenUp {
-                doubt: Doubt::Reset,
-                ..
-            }
-        ));
+        assert!(matches!(obstacle(scene.try_move()), Obstacle::Survivors(_)));
         scene.site.wait(SECOND);
         let session = scene.site.world.open_lasting_session(0, scene.user);
         scene.site.world.table(0).registry.connections.clear();
         scene.drain();
-        scene.site.wait(6 * MINUTE);
+        // That is longer than a record lasts without a renewal.
+        for _ in 0..2 {
+            scene.site.world.prolong_processes();
+            scene.site.wait(18 * MINUTE);
+        }
         assert!(scene.has_left(neighbour) && !scene.has_left(scene.user));
         assert!(scene.site.world.sessions.contains_key(&session));
         assert_eq!(scene.drain_state(), DrainState::Held);
@@ -369,6 +380,104 @@ fn behind_login_processes_a_user_stays_while_the_backend_lists_her() {
         scene.wait(20 * SECOND);
         assert!(scene.has_left(scene.user));
     }
+}
+
+#[test]
+fn a_held_user_is_not_disconnected_again_after_an_upgrade_or_by_another_proxy() {
+    for (is_relayed, upgrades) in [(true, true), (true, false), (false, true), (false, false)] {
+        let mut world = world(3, 1, false, |_| {});
+        world.processes.has_doveadm = true;
+        let mut scene = match is_relayed {
+            true => relayed_scene(&mut world),
+            false => Scene::new(&mut world, false),
+        };
+        scene.site.world.processes.stuck.insert(scene.user);
+        assert!(matches!(obstacle(scene.try_move()), Obstacle::Survivors(_)));
+        scene.site.wait(SECOND);
+        let session = scene.site.world.open_lasting_session(1, scene.user);
+        if is_relayed {
+            scene.site.world.table(1).registry.connections.clear();
+        }
+        for n in [0, 2] {
+            match upgrades {
+                true => assert!(scene.site.world.upgrade(n, Transferred::Whole)),
+                false if n == 0 => scene.site.stop_cleanly(n),
+                false => {}
+            }
+            scene.site.wait(20 * SECOND);
+        }
+        scene.drain();
+        scene.site.wait(2 * MINUTE);
+        assert!(scene.site.world.sessions.contains_key(&session));
+        assert_eq!(scene.site.world.violation, None);
+    }
+}
+
+#[test]
+fn the_record_of_surviving_processes_expires_if_no_who_lists_them() {
+    let mut world = world(1, 1, false, |_| {});
+    let mut scene = relayed_scene(&mut world);
+    scene.site.world.processes.stuck.insert(scene.user);
+    assert!(matches!(obstacle(scene.try_move()), Obstacle::Survivors(_)));
+    scene.site.world.end_processes_at(scene.backend, true);
+    scene.site.world.processes.has_doveadm = false;
+    for _ in 0..3 {
+        scene.site.wait(10 * MINUTE);
+        assert_eq!(doubt(scene.try_move()), Doubt::Kicked);
+    }
+    scene.site.wait(2 * MINUTE);
+    scene.assert_moves_within(SECOND);
+}
+
+#[test]
+fn the_move_of_the_director_counts_a_given_up_connection_as_closed() {
+    for is_relayed in [false, true] {
+        let mut world = world(3, 1, false, |_| {});
+        let mut scene = match is_relayed {
+            true => relayed_scene(&mut world),
+            false => Scene::new(&mut world, false),
+        };
+        if is_relayed {
+            scene.site.world.processes.is_doveadm_silent = true;
+        } else {
+            scene.site.world.stop(1, true);
+            scene.site.wait(14 * SECOND);
+        }
+        doubt(scene.try_move());
+        let answer = scene.site.director_command(&scene.move_request());
+        assert_eq!(answer, Some(Answer::Done));
+        scene.wait(40 * SECOND);
+        assert!(scene.has_left(scene.user));
+    }
+}
+
+#[test]
+fn the_flush_of_the_director_empties_a_dead_backend_also_after_a_lost_proxy() {
+    let mut world = world(3, 1, false, |_| {});
+    let mut scene = relayed_scene(&mut world);
+    let backend = scene.backend;
+    let users = Vec::from_iter((0..30).map(|_| (stranger(scene.site.world), backend)));
+    scene.site.world.stop(1, true);
+    scene.site.switch_off(backend);
+    scene.site.wait(40 * SECOND);
+    let flush = scene.disable([backend]);
+    assert!(!scene.has_left(scene.user) && scene.displaced(&users) < users.len());
+    assert_eq!(scene.site.director_command(&flush), Some(Answer::Done));
+    scene.wait(40 * SECOND);
+    assert!(scene.has_left(scene.user));
+    assert_eq!(scene.displaced(&users), users.len());
+}
+
+#[test]
+fn the_flush_of_the_director_leaves_a_user_whose_connection_is_open_and_serves_her() {
+    let mut world = world(3, 1, false, |_| {});
+    let mut scene = Scene::new(&mut world, false);
+    scene.site.world.processes.stuck.insert(scene.user);
+    let flush = scene.disable([scene.backend]);
+    let answer = scene.site.director_command(&flush);
+    assert!(matches!(obstacle(answer), Obstacle::Overdue(_)));
+    scene.site.wait(10 * SECOND);
+    assert!(scene.is_served() && !scene.has_left(scene.user));
 }
 
 #[test]
@@ -479,10 +588,11 @@ fn behind_login_processes_one_proxy_with_doveadm_sees_whether_a_process_has_ende
             let mut scene = relayed_scene(&mut world);
             if is_stuck {
                 scene.site.world.processes.stuck.insert(scene.user);
-                assert!(matches!(
-                    obstacle(scene.try_move()),
-                    Obstacle::GivenUp { .. }
-                ));
+                let found = obstacle(scene.try_move());
+                match without_doveadm {
+                    Some(0) => assert!(matches!(found, Obstacle::GivenUp { .. })),
+                    _ => assert!(matches!(found, Obstacle::Survivors(_))),
+                }
             } else {
                 scene.assert_moves_within(SECOND);
             }

@@ -3,10 +3,12 @@
 //! They are simulated with [`Processes::are_kept`]. Otherwise each ends with its session, and doveadm confirms that.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::task::Poll;
 
-use homing_core::evidence::Doubt;
+use homing_core::evidence::{Doubt, UserProcesses};
 use homing_core::ring::{
     BackendConnections, Clientele, GivenUpConnection, Input, LocalTask, OpenConnections,
+    UserListing,
 };
 use homing_core::{Mono, UserHash};
 use homing_wire::identity::BackendId;
@@ -34,7 +36,7 @@ pub struct Remnant {
     holder: Option<At>,
     /// For how much longer the process runs. 0: it has ended, and the proxy has not learnt that.
     life: u64,
-    was_kicked: bool,
+    pid: u32,
 }
 
 /// The processes at all backends.
@@ -51,6 +53,7 @@ pub struct Processes {
     /// The backends without power. They are silent, and have no process.
     pub switched_off: BTreeSet<BackendId>,
     remnants: Vec<Remnant>,
+    last_pid: u32,
     last_turn: u64,
 }
 
@@ -64,12 +67,12 @@ pub struct Unclosed {
     closing: BTreeMap<u64, u64>,
     overdue: BTreeSet<(UserHash, BackendId)>,
     given_up: Vec<GivenUpConnection>,
-    /// The kicks that the ring has ordered, and when a `who` has lacked the user.
-    kicks: BTreeMap<(UserHash, BackendId), Option<Mono>>,
+    /// The kicks that the ring has ordered, and the `who` before each.
+    kicks: BTreeMap<(UserHash, BackendId), UserListing>,
     ordered: Vec<(UserHash, BackendId)>,
     watched: BTreeMap<(UserHash, BackendId), Watch>,
-    /// The users for whom the ring has asked whether a kick can work, and the answers.
-    looks: BTreeMap<(UserHash, BackendId), Option<bool>>,
+    /// The users for whom the ring has asked for a `who`, and the answers.
+    looks: BTreeMap<(UserHash, BackendId), Poll<Option<UserListing>>>,
     /// The backends whose silence gives no further connection up.
     silent: BTreeSet<BackendId>,
     /// The backends whose `who` the ring has asked for, and the answers with their times.
@@ -101,6 +104,13 @@ pub struct HandedOver {
 }
 
 impl SimTable {
+    fn empty_listing(&self) -> UserListing {
+        UserListing {
+            asked: self.registry.now.mono,
+            processes: None,
+        }
+    }
+
     pub fn hand_over(&mut self) -> HandedOver {
         let connections = self.registry.connections.values().copied();
         HandedOver {
@@ -167,21 +177,26 @@ impl BackendConnections for SimTable {
         self.unclosed.doveadm.unwrap_or(true)
     }
 
-    fn is_worth_kicking(&mut self, user: UserHash, backend: BackendId) -> Option<bool> {
+    fn look_at(&mut self, user: UserHash, backend: BackendId) -> Poll<Option<UserListing>> {
         if self.unclosed.doveadm.is_none() {
-            return Some(true);
+            return Poll::Ready(Some(self.empty_listing()));
         }
-        let answer = self.unclosed.looks.remove(&(user, backend)).flatten();
-        (self.unclosed.looks).extend(answer.is_none().then_some(((user, backend), None)));
+        let looks = &mut self.unclosed.looks;
+        let answer = looks.remove(&(user, backend)).unwrap_or(Poll::Pending);
+        looks.extend(
+            answer
+                .is_pending()
+                .then_some(((user, backend), Poll::Pending)),
+        );
         answer
     }
 
-    fn kick_at(&mut self, user: UserHash, backend: BackendId) -> Option<Mono> {
+    fn kick_at(&mut self, user: UserHash, backend: BackendId) -> Option<UserListing> {
         if self.unclosed.doveadm.is_none() {
-            return Some(self.registry.now.mono);
+            return Some(self.empty_listing());
         }
         self.unclosed.ordered.push((user, backend));
-        *self.unclosed.kicks.entry((user, backend)).or_default()
+        self.unclosed.kicks.get(&(user, backend)).cloned()
     }
 
     fn watch_at(&mut self, user: UserHash, backend: BackendId) -> Closure {
@@ -223,12 +238,13 @@ impl World {
 
     fn leave_process(&mut self, session: Session, holder: Option<At>) {
         let is_off = self.processes.switched_off.contains(&session.backend);
+        self.processes.last_pid += 1;
         self.processes.remnants.push(Remnant {
             user: session.user,
             backend: session.backend,
             holder,
             life: if is_off { 0 } else { LONGEST_LIFE },
-            was_kicked: false,
+            pid: self.processes.last_pid,
         });
     }
 
@@ -317,6 +333,14 @@ impl World {
         }
     }
 
+    /// The processes that run now outlast Dovecot's timeouts, as on storage that hangs.
+    pub fn prolong_processes(&mut self) {
+        let all = self.processes.remnants.iter_mut();
+        for remnant in all.filter(|remnant| remnant.life > 0) {
+            remnant.life = LONGEST_LIFE;
+        }
+    }
+
     /// Whether a process without a connection runs at a backend.
     pub fn has_orphans_at(&self, backend: BackendId) -> bool {
         let mut all = self.processes.remnants.iter();
@@ -361,7 +385,7 @@ impl World {
             self.list_users(n, backend);
         }
         self.look_for_watched_users(n);
-        self.look_for_survivors(n);
+        self.answer_looks(n);
         let mut overdue = BTreeSet::new();
         for remnant in &mut self.processes.remnants {
             let backend = remnant.backend;
@@ -390,17 +414,36 @@ impl World {
         self.reaches(n, backend) && !self.processes.is_doveadm_silent
     }
 
-    fn look_for_survivors(&mut self, n: usize) {
+    /// What `who` shows a proxy of a user. All her sessions have one process id, which no remnant has.
+    fn who(
+        &self,
+        n: usize,
+        user: UserHash,
+        backend: BackendId,
+        with_sessions: bool,
+    ) -> Option<UserListing> {
+        let is_hers = |whose: usize, at| (self.users[whose].hash, at) == (user.0, backend);
+        let remnants = self.processes.remnants.iter();
+        let running = remnants.filter(|it| it.life > 0 && is_hers(it.user, it.backend));
+        let mut pids = BTreeSet::from_iter(running.map(|it| it.pid));
+        let has_session = self
+            .sessions
+            .values()
+            .any(|it| is_hers(it.user, it.backend));
+        pids.extend((with_sessions && has_session).then_some(0));
+        let processes = (!pids.is_empty()).then(|| UserProcesses {
+            user: user.0.to_string(),
+            pids,
+        });
+        let asked = self.nodes[n].clocks(self.now).mono;
+        (self.reaches_doveadm(n, backend)).then_some(UserListing { asked, processes })
+    }
+
+    fn answer_looks(&mut self, n: usize) {
         let mut looks = std::mem::take(&mut self.table(n).unclosed.looks);
-        looks.retain(|_, answer| answer.is_none());
+        looks.retain(|_, answer| answer.is_pending());
         for (&(user, backend), answer) in &mut looks {
-            let is_hers = |whose: usize, at| (self.users[whose].hash, at) == (user.0, backend);
-            let mut remnants = self.processes.remnants.iter();
-            let has_survivor =
-                remnants.any(|it| it.was_kicked && it.life > 0 && is_hers(it.user, it.backend));
-            let is_spared =
-                has_survivor && (self.sessions.values()).any(|it| is_hers(it.user, it.backend));
-            *answer = Some(self.reaches_doveadm(n, backend) && !is_spared);
+            *answer = Poll::Ready(self.who(n, user, backend, true));
         }
         self.table(n).unclosed.looks = looks;
     }
@@ -449,25 +492,21 @@ impl World {
     }
 
     fn kick_at_backend(&mut self, n: usize, user: UserHash, backend: BackendId) {
-        if !self.reaches_doveadm(n, backend) {
+        let Some(listing) = self.who(n, user, backend, false) else {
             return;
-        }
+        };
         let Processes {
             remnants, stuck, ..
         } = &mut self.processes;
-        let mut is_listed = false;
         for remnant in remnants.iter_mut().filter(|it| it.backend == backend) {
-            if self.users[remnant.user].hash == user.0 && remnant.life > 0 {
-                is_listed = true;
-                remnant.was_kicked = true;
-                if !stuck.contains(&remnant.user) {
-                    remnant.life = 0;
-                }
+            if self.users[remnant.user].hash == user.0 && !stuck.contains(&remnant.user) {
+                remnant.life = 0;
             }
         }
-        let now = self.nodes[n].clocks(self.now).mono;
-        let kicks = &mut self.table(n).unclosed.kicks;
-        kicks.insert((user, backend), (!is_listed).then_some(now));
+        self.table(n)
+            .unclosed
+            .kicks
+            .insert((user, backend), listing);
     }
 
     /// S1: a session begins, and no other backend may run a process of its user.

@@ -2,6 +2,7 @@
 //!
 //! A handler answers at once, or hands a ticket to the ring thread or to a job. `id` names the caller.
 
+use super::client::AdminConnection;
 use super::user_tags::{AwaitsTag, name_without_tag};
 use super::{AdminIo, SessionWatch};
 use crate::peer;
@@ -14,7 +15,7 @@ use homing_core::UserHash;
 use homing_core::log_limit::AUDIT;
 use homing_core::ring::{Request, Ticket, Whereabouts};
 use homing_os::{clock, known_names, resolver};
-use homing_wire::admin::{Command, Fact, Reply, Weight};
+use homing_wire::admin::{Command, Fact, LOCKED_OUT, Reply, Weight};
 use homing_wire::audit::{AdminClient, AuditEntry, Endpoint, LoggedCommand};
 use homing_wire::identity::BackendId;
 
@@ -111,9 +112,23 @@ impl AdminIo {
         self.respond(id, response);
     }
 
+    /// The ticket of a command. The moves of `doveadm director` keep the rules of Dovecot's director.
+    fn command_ticket(&mut self, id: u32, command: &Command) -> Ticket {
+        let is_foreign =
+            |conn: &AdminConnection| conn.session.is_foreign() && conn.operation.is_none();
+        let moves = matches!(
+            command,
+            Command::UserMove { .. } | Command::HostResetUsers { .. }
+        );
+        match moves && self.conns.get(&id).is_some_and(is_foreign) {
+            true => self.issue_ticket(id, Ticket::of_director),
+            false => self.ticket(id),
+        }
+    }
+
     /// Hands a command to the thread that answers it.
     fn delegate(&mut self, id: u32, command: Command, logged: &LoggedCommand) {
-        let ticket = self.ticket(id);
+        let ticket = self.command_ticket(id, &command);
         let message = match command {
             Command::HostListRemoved => return self.jobs.read_settings(ticket),
             Command::UserList(backend) => return self.jobs.list_users(ticket, backend),
@@ -234,7 +249,12 @@ impl AdminIo {
         user: &ring::WhyQuestion,
         known: Option<&Whereabouts>,
     ) -> Response {
-        let facts = rows::facts(user.hash, known, user.failed_logins);
+        let mut facts = rows::facts(user.hash, known, user.failed_logins);
+        let snapshot = self.setup.daemon.user_table.snapshot();
+        let entry = known.and_then(|known| known.entry);
+        if entry.is_some_and(|it| snapshot.refuses_logins(it.backend())) {
+            facts.push((LOCKED_OUT.to_owned(), "yes".to_owned()));
+        }
         self.look_up(user.hash, &user.tag, facts)
     }
 }

@@ -309,8 +309,12 @@ impl AdminIo {
     }
 
     fn ticket(&mut self, id: u32) -> Ticket {
+        self.issue_ticket(id, |ticket| ticket)
+    }
+
+    fn issue_ticket(&mut self, id: u32, mark: fn(Ticket) -> Ticket) -> Ticket {
         self.last_ticket += 1;
-        let ticket = Ticket(self.last_ticket);
+        let ticket = mark(Ticket(self.last_ticket));
         self.tickets.insert(ticket, id);
         ticket
     }

@@ -79,7 +79,7 @@ impl TransferredAnswers {
 
     /// Keeps an answer that no connection waits for, if its command is inherited.
     pub(super) fn keep(&mut self, ticket: Ticket, answer: Answer) {
-        if ticket <= self.last_ticket {
+        if ticket.unmarked() <= self.last_ticket {
             self.answers.insert(ticket, answer);
         }
     }

@@ -13,6 +13,7 @@ use crate::ring_report::{RingFailure, RingReport, UNLISTED_SESSIONS, shown_proxy
 use homing_core::Wall;
 use homing_core::words::{counted, rough_duration};
 use homing_mail::routed::RoutedProtocol;
+use homing_wire::admin::LOCKED_OUT;
 
 /// Gathers all that a [`UserSummary`] rests on.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -125,6 +126,13 @@ fn state(user: &str, places: &[Why], report: &RingReport) -> String {
         .and_then(|home| home.problem())
     {
         return format!("{user} cannot log in: {problem}.");
+    }
+    let is_locked_out = |place: &&Why| place.extra.iter().any(|(name, _)| name == LOCKED_OUT);
+    let locked_out = places.iter().find(is_locked_out);
+    if let Some(backend) = locked_out.and_then(|place| place.current.as_ref()) {
+        return format!(
+            "{user} cannot log in: the user must stay at backend {backend}, which is disabled. See `homing status`."
+        );
     }
     let logins = report
         .sessions

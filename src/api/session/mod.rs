@@ -42,6 +42,8 @@ pub struct Session {
     at: usize,
     /// The client has said which protocol it speaks.
     greeted: bool,
+    /// Its greeting was not that of `homing`.
+    is_foreign: bool,
     /// The greeting has asked for the features, and they are not sent yet.
     wants_features: bool,
     /// The line that was last worked on.
@@ -61,6 +63,7 @@ impl Default for Session {
             input: Vec::new(),
             at: 0,
             greeted: false,
+            is_foreign: false,
             wants_features: false,
             line: Vec::new(),
             busy: false,
@@ -148,7 +151,8 @@ impl Session {
             if !self.greeted {
                 handshake(line)?;
                 self.greeted = true;
-                self.wants_features = line == CLIENT_GREETING;
+                self.is_foreign = line != CLIENT_GREETING;
+                self.wants_features = !self.is_foreign;
                 continue;
             }
             self.line.clear();
@@ -203,6 +207,11 @@ impl Session {
         LoggedCommand::spelled(&self.line, command)
     }
 
+    /// Whether the client is `doveadm director`, or a script that was written for Dovecot's director.
+    pub fn is_foreign(&self) -> bool {
+        self.is_foreign
+    }
+
     /// Whether something is under way.
     pub fn is_busy(&self) -> bool {
         self.busy
@@ -223,7 +232,7 @@ impl Session {
 /// A session between two processes, in an upgrade.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InterruptedSession {
-    /// The client has sent its greeting.
+    /// The client has sent the greeting of `homing`. That of any other client leads `unread`.
     pub is_greeted: bool,
     /// What the next process reads first.
     pub unread: Vec<u8>,
@@ -239,8 +248,11 @@ impl Session {
         if self.busy && !goes_on {
             unread = [&self.line[..], b"\n", &unread].concat();
         }
+        if self.is_foreign {
+            unread = [GREETING, &unread].concat();
+        }
         self.fault.is_none().then_some(InterruptedSession {
-            is_greeted: self.greeted,
+            is_greeted: self.greeted && !self.is_foreign,
             unread,
             unsent: self.out,
         })

@@ -406,5 +406,6 @@ fn an_interrupted_session_repeats_its_command_unless_that_goes_on() {
         let last = new.next_command();
         assert_eq!(last, Some(Command::DirectorList { tls: false }));
         assert_eq!(said(&mut new), b"\nOK\n");
+        assert!(new.is_foreign());
     }
 }

@@ -1,11 +1,13 @@
 //! The ring's way to the user table and to the mail proxy, which other threads use at the same time.
 
 use std::sync::Arc;
+use std::task::Poll;
 
 use homing_core::homes::{HomeVerdict, LocalHomes, NO_MAP};
 use homing_core::registry::EndSessions;
 use homing_core::ring::{
-    BackendConnections, Clientele, GivenUpConnection, LocalProxy, LocalTask, OpenConnections, Table,
+    BackendConnections, Clientele, GivenUpConnection, LocalProxy, LocalTask, OpenConnections,
+    Table, UserListing,
 };
 use homing_core::snapshot::Snapshot;
 use homing_core::users::Shard;
@@ -101,11 +103,11 @@ impl BackendConnections for SharedTable {
         self.mail.backend_kicks.can_kick_at(backend, &snapshot)
     }
 
-    fn is_worth_kicking(&mut self, user: UserHash, backend: BackendId) -> Option<bool> {
-        self.mail.backend_kicks.is_worth_kicking(user, backend)
+    fn look_at(&mut self, user: UserHash, backend: BackendId) -> Poll<Option<UserListing>> {
+        self.mail.backend_kicks.look_at(user, backend)
     }
 
-    fn kick_at(&mut self, user: UserHash, backend: BackendId) -> Option<Mono> {
+    fn kick_at(&mut self, user: UserHash, backend: BackendId) -> Option<UserListing> {
         self.mail.backend_kicks.kick_departing(user, backend)
     }
 

@@ -3,7 +3,8 @@
 //! | key | text |
 //! |---|---|
 //! | `BACKEND reset HASH`, `BACKEND dropped HASH` | the user's name |
-//! | `BACKEND reset`, `BACKEND dropped` | empty: any user may have had one |
+//! | `BACKEND kicked HASH` | the ids of her surviving processes, and her name |
+//! | these three without `HASH` | empty: any user may have had one |
 //! | `BACKEND lost` | the proxy |
 //! | `BACKEND relayed PROXY` | empty |
 
@@ -32,6 +33,7 @@ impl Connections {
         let backend = self.backend.wire_form();
         let user = self.user.map_or(String::new(), |it| format!(" {}", it.0));
         let key = match self.doubt {
+            Doubt::Kicked => format!("{backend} kicked{user}"),
             Doubt::Reset => format!("{backend} reset{user}"),
             Doubt::Dropped => format!("{backend} dropped{user}"),
             Doubt::LostProxy => format!("{backend} lost"),
@@ -45,6 +47,7 @@ impl Connections {
         let mut words = str::from_utf8(key).ok()?.split(' ');
         let backend = BackendId::new(words.next()?.parse::<IpAddr>().ok()?);
         let doubt = match words.next()? {
+            "kicked" => Doubt::Kicked,
             "reset" => Doubt::Reset,
             "dropped" => Doubt::Dropped,
             "lost" => Doubt::LostProxy,
@@ -130,7 +133,7 @@ impl GivenUp {
         let first = Connections {
             backend,
             user,
-            doubt: Doubt::Reset,
+            doubt: Doubt::Kicked,
         };
         let behind = self.records.range(first..);
         behind.map(|(key, record)| (*key, record))
@@ -143,6 +146,7 @@ mod tests {
 
     use super::*;
     use crate::Wall;
+    use crate::evidence::UserProcesses;
     use crate::records::RecordChange;
     use homing_wire::identity::MemberId;
 
@@ -159,6 +163,17 @@ mod tests {
         assert_eq!(given_up.iter().count(), 5);
         assert_eq!(records.count(RecordKind::Serving), 1);
         assert_eq!(records.count(RecordKind::Overrule), 1);
+    }
+
+    #[test]
+    fn surviving_processes_of_release_2_0_are_named_before_a_reset_connection() {
+        let file = include_bytes!("../../../tests/golden/state/records-1-survivors");
+        let given_up = GivenUp::of(&Records::from_file(file).unwrap());
+        let backend = BackendId::new([10, 1, 0, 1].into());
+        let (connections, record) = given_up.keeping(UserHash(7), backend).unwrap();
+        assert_eq!(connections.doubt, Doubt::Kicked);
+        let processes = UserProcesses::of_text(&record.text).unwrap();
+        assert_eq!((&*processes.user, processes.pids), ("ann", [17, 18].into()));
     }
 
     #[test]

@@ -9,10 +9,12 @@
 //! | `close` | whether the end of a connection shows that its process has ended |
 //! | `given_up` | whether a connection that was given up keeps a user at a backend |
 //! | `placements` | where a lost proxy may have placed users whom no other knows |
+//! | `processes` | whether another kick would only end a user's new session |
 
 mod close;
 mod given_up;
 mod placements;
+mod processes;
 
 use std::fmt;
 use std::time::Duration;
@@ -23,6 +25,7 @@ use homing_wire::ring::Task;
 pub use close::{BackendEnd, LastWords};
 pub use given_up::{Connections, GivenUp};
 pub use placements::{LostRing, Share};
+pub use processes::UserProcesses;
 
 /// A backend that has answered for this long has ended all processes without a client: Dovecot's longest timeout is 30
 /// minutes.
@@ -31,6 +34,8 @@ pub const PROCESS_LIFETIME: Duration = Duration::from_mins(31);
 /// Why connections were given up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Doubt {
+    /// The user's processes have survived a kick.
+    Kicked,
     /// A proxy has reset the connection, its packets got no answer, or its process has outlived the close by a login
     /// process.
     Reset,
@@ -40,6 +45,15 @@ pub enum Doubt {
     LostProxy,
     /// Dovecot's login processes at this proxy may relay sessions that it cannot end.
     Relayed(MemberId),
+}
+
+/// Whose rules a move follows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum MoveRules {
+    /// A connection that was given up counts as open.
+    Homing,
+    /// It counts as closed, since the scripts of Dovecot's director know no `overrule`.
+    Director,
 }
 
 /// What the health checks of a backend say of its processes.
@@ -90,11 +104,13 @@ impl Doubt {
 pub enum Obstacle {
     /// The backend has not closed this connection in time. `None`: the answer has named another user's.
     Overdue(Option<Task>),
+    /// The backend's `who` has just listed these processes, which were kicked.
+    Survivors(UserProcesses),
     /// Connections were given up.
     GivenUp {
         /// Why they were.
         doubt: Doubt,
-        /// The user's name, or that of the lost proxy. Empty: the users are too many.
+        /// The text of the record, as a rule the name of the user or the lost proxy. Empty: the users are too many.
         whose: String,
         /// When the doubt expires, in minutes from now. `None`: not before the backend answers, or never.
         minutes: Option<u64>,
@@ -133,6 +149,12 @@ impl HeldUsers {
                      and its storage. If it is switched off, run {overrule}"
                 );
             }
+            Obstacle::Survivors(processes) => {
+                return format!(
+                    "{processes} has survived a kick, so the mailbox may still be open. Check the backend and its \
+                     storage. If you know that the process is gone, run {overrule}"
+                );
+            }
             Obstacle::GivenUp {
                 doubt,
                 whose,
@@ -140,8 +162,12 @@ impl HeldUsers {
             } => (doubt, whose, minutes),
         };
         let cause = match doubt {
+            Doubt::Kicked => match UserProcesses::of_text(whose) {
+                Some(processes) => format!("{processes} has survived a kick"),
+                None => "processes have survived a kick".to_owned(),
+            },
             Doubt::Reset | Doubt::Dropped if whose.is_empty() => {
-                "connections were not closed cleanly".to_owned()
+                "connections were not seen to close".to_owned()
             }
             Doubt::Reset | Doubt::Dropped => {
                 format!("a connection of {whose} was not closed cleanly")

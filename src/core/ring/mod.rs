@@ -83,8 +83,8 @@ pub use driver::{
     FailbackError, FailoverRequest, Flush, FlushResult, GivenUpConnection, Graceful, HomesEvent,
     Input, Kick, Level, Limits, LocalProxy, LocalTask, LocatorEvent, MoveRates, Notice, Now,
     OpenConnections, Output, Permission, Promote, QueryEvent, QueryInput, Request, RequestError,
-    Resolved, Staying, Table, TagEvent, Ticket, TierCommand, Tls, VoteObstacle, check_drain,
-    check_role,
+    Resolved, Staying, Table, TagEvent, Ticket, TierCommand, Tls, UserListing, VoteObstacle,
+    check_drain, check_role,
 };
 pub use leases::{FencingStatus, LEASE, RETRANSMIT};
 pub use locators::stored_locators;

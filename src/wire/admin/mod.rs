@@ -46,6 +46,9 @@ pub const END_OF_LIST: u8 = b'\n';
 /// [`Command::Failures`].
 pub const FAILED: &str = "failed logins";
 
+/// The fact that a user stays at a disabled backend, which refuses her logins. Its value is `yes`.
+pub const LOCKED_OUT: &str = "locked out";
+
 /// The code by which a fact names the proxy that was asked.
 pub const THIS_PROXY: &str = "this director";
 /// The code by which a fact names any other proxy.

@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use homing::core::homes::{HomeVerdict, LocalHomes};
 use homing::core::registry::EndSessions;
 use homing::core::ring::{
     BackendConnections, Clientele, ConnId, GivenUpConnection, Input, Kick, Limits, LocalProxy,
-    LocalTask, MAX_REQUESTS, Now, OpenConnections, Output, Request, Ring, Table, Ticket, Tls,
+    LocalTask, MAX_REQUESTS, Now, OpenConnections, Output, Request, Ring, Table, Ticket, Tls, UserListing,
 };
 use homing::core::snapshot::Snapshot;
 use homing::core::snapshot_builder::{Config, Seed, SnapshotBuilder};
@@ -92,11 +93,11 @@ impl BackendConnections for Users {
         false
     }
 
-    fn is_worth_kicking(&mut self, _: UserHash, _: BackendId) -> Option<bool> {
-        Some(true)
+    fn look_at(&mut self, _: UserHash, _: BackendId) -> Poll<Option<UserListing>> {
+        Poll::Ready(None)
     }
 
-    fn kick_at(&mut self, _: UserHash, _: BackendId) -> Option<Mono> {
+    fn kick_at(&mut self, _: UserHash, _: BackendId) -> Option<UserListing> {
         None
     }
 

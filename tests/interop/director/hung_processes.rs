@@ -31,12 +31,14 @@ fn move_beside_stopped_process(case: Case) {
         backend_ports(&spec).doveadm
     )
     .leak();
-    let tier = DirectorTier::start(&spec);
-    let move_from = |user, home| {
-        let target = tier.backend((home + 1) % BACKENDS.len());
+    let mut tier = DirectorTier::start(&spec);
+    let targets =
+        Vec::from_iter((1..=BACKENDS.len()).map(|next| tier.backend(next % BACKENDS.len())));
+    let socket = tier.director.admin_socket().to_owned();
+    let move_from = |user, home: usize| {
         let mut command = Command::new(HOMING);
-        command.args(["user", "move", "--now", user, &target, "-a"]);
-        command.arg(tier.director.admin_socket());
+        command.args(["user", "move", "--now", user, &targets[home], "-a"]);
+        command.arg(&socket);
         run(command)
     };
     let mut client = Client::new();
@@ -45,15 +47,14 @@ fn move_beside_stopped_process(case: Case) {
 
     let (status, _, said) = move_from("ann", home);
     assert_eq!(status, 75, "{said}");
-    assert!(
-        said.contains("a connection of ann was not closed"),
-        "{said}"
-    );
+    assert!(said.contains("of ann has survived a kick"), "{said}");
 
-    // Another attempt spares her new session.
+    // Another attempt spares her new session, also that of the next process.
     let mut again = Client::new();
     let session = idle(&tier, &mut again, "ann");
     assert_eq!(number(&session), home);
+    assert_eq!(move_from("ann", home).0, 75);
+    tier.director.upgrade();
     assert_eq!(move_from("ann", home).0, 75);
     expect_unharmed(&mut again, "ann", &session);
 
@@ -72,7 +73,12 @@ fn move_beside_stopped_process(case: Case) {
     // Without anvil `who` gets no answer.
     tier.backends[new].signal_service("anvil", libc::SIGSTOP);
     let (status, _, said) = move_from("ann", new);
-    tier.backends[new].signal_service("anvil", libc::SIGCONT);
     assert!(status == 75 && said.contains("overrule"), "{said}");
-    wait_until("ann can move", PATIENCE, || move_from("ann", new).0 == 0);
+    // The director's own command goes by timeouts.
+    let (said, status) = tier.order_director(&["move", "ann", &targets[new]]);
+    tier.backends[new].signal_service("anvil", libc::SIGCONT);
+    assert_eq!(status, Some(0), "{said}");
+    assert_ne!(number(&tier.visit(&mut client, "imap", "ann")), new);
+    let of_bob = number(&tier.visit(&mut client, "imap", "bob"));
+    wait_until("bob can move", PATIENCE, || move_from("bob", of_bob).0 == 0);
 }

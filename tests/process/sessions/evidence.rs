@@ -165,6 +165,11 @@ fn a_user_stays_until_her_backend_closes_and_is_disconnected_once() {
 
     let response = Client::connect(tier.imap(0)).0.ask("a LOGIN ann secret");
     assert!(response.starts_with("a NO [UNAVAILABLE]"), "{response}");
+    let shown = tier.run(0, &["user", "show", "ann"]).1;
+    assert!(
+        shown.contains("ann cannot log in: the user must"),
+        "{shown}"
+    );
 
     drop(stuck);
     wait_until("ann has moved without a command", || is_at(&tier, &new));

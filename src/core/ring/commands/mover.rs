@@ -6,6 +6,7 @@ use super::grace::GracePeriod;
 use super::pace::{MAX_PACED_MOVES, TierPace};
 use super::quiet::QuietQuestions;
 use super::task_waits::{TaskWaits, longest_wait};
+use crate::evidence::MoveRules;
 use crate::ring::driver::Table;
 use crate::ring::evidence::{self, Evidence};
 use crate::ring::moves::UserMoves;
@@ -93,9 +94,10 @@ impl<T: Table> Mover<'_, T> {
     }
 
     /// Whether a record of given-up connections keeps a user at a backend.
-    pub fn is_kept(&mut self, key: UserKey, backend: BackendId) -> bool {
+    pub fn is_kept(&mut self, key: UserKey, backend: BackendId, rules: MoveRules) -> bool {
         let departures = self.moves.departures_mut();
-        !self.evidence.given_up().is_empty()
+        rules == MoveRules::Homing
+            && !self.evidence.given_up().is_empty()
             && evidence::is_required(backend, self.tier)
             && departures.is_kept(key, backend, self.evidence, self.tier, self.table.proxy())
     }
@@ -103,14 +105,22 @@ impl<T: Table> Mover<'_, T> {
     /// Whether a command that tries again and again is to leave a user alone for now.
     pub fn is_held(&mut self, key: UserKey, backend: BackendId) -> bool {
         let now = self.tier.now().mono;
-        self.moves.departures_mut().is_resting(key, backend, now) || self.is_kept(key, backend)
+        self.moves.departures_mut().is_resting(key, backend, now)
+            || self.is_kept(key, backend, MoveRules::Homing)
     }
 
     /// Begins the move of a command. Where evidence is required, the hash ring chooses again when that is there.
-    pub fn start(&mut self, key: UserKey, from: BackendId, to: BackendId, limit: MoveLimit) {
+    pub fn start(
+        &mut self,
+        key: UserKey,
+        from: BackendId,
+        to: BackendId,
+        limit: MoveLimit,
+        rules: MoveRules,
+    ) {
         if evidence::is_required(from, self.tier) {
             let departures = self.moves.departures_mut();
-            departures.begin(key, from, None, self.tier);
+            departures.begin(key, from, None, rules, self.tier);
         } else {
             self.moves.start(key, to, self.tier, self.table);
         }
@@ -131,12 +141,18 @@ impl<T: Table> Mover<'_, T> {
     }
 
     /// Moves a user to where the hash ring says, if that is another backend.
-    pub fn leave(&mut self, from: BackendId, key: UserKey, limit: MoveLimit) -> MoveStart {
+    pub fn leave(
+        &mut self,
+        from: BackendId,
+        key: UserKey,
+        limit: MoveLimit,
+        rules: MoveRules,
+    ) -> MoveStart {
         match next_backend(from, key, self.tier, self.table) {
             Ok(_) if self.moves.contains(key) => MoveStart::Passed,
-            Ok(_) if self.is_kept(key, from) => MoveStart::Held,
+            Ok(_) if self.is_kept(key, from, rules) => MoveStart::Held,
             Ok(to) => {
-                self.start(key, from, to, limit);
+                self.start(key, from, to, limit, rules);
                 MoveStart::Moves
             }
             Err(why_not) => why_not,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::evidence::HeldUsers;
+use crate::evidence::{HeldUsers, Obstacle};
 use crate::ring::Ring;
 use crate::ring::driver::{
     BackendConnections, Clientele, CommandError, ConnId, LocalProxy, OpenConnections, RequestError,
@@ -191,9 +191,13 @@ impl Ring {
         }
         for decided in all {
             let (key, from) = (decided.key, decided.from);
-            if let Verdict::Leaves(true) = decided.verdict {
-                self.evidence
-                    .user_is_gone(key.hash, from, &mut self.records, &mut self.tier);
+            let (evidence, records, tier) = (&self.evidence, &mut self.records, &mut self.tier);
+            match &decided.verdict {
+                Verdict::Leaves(true) => evidence.user_is_gone(key.hash, from, records, tier),
+                Verdict::Stays(Obstacle::Survivors(survivors)) => {
+                    evidence.user_has_survivors(key.hash, from, survivors, records, tier);
+                }
+                Verdict::Leaves(false) | Verdict::Stays(_) => {}
             }
             let may_leave = matches!(decided.verdict, Verdict::Leaves(_));
             let has_moved = self.follow_verdict(decided, table);

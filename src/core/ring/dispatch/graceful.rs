@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::backends::BackendError;
+use crate::evidence::MoveRules;
 use crate::ring::commands::{GracePeriod, GracefulCommand, Mover, QuietAnswer, is_quiet};
 use crate::ring::driver::{
     CommandError, Graceful, LocalProxy, Request, RequestError, Table, Ticket, TierCommand,
@@ -193,7 +194,7 @@ impl Ring {
                 }
                 if mover.waits_for_tasks(backend) {
                     mover.ask_to_leave(backend, key, None, limit);
-                } else if mover.leave(backend, key, limit) == MoveStart::Moves {
+                } else if mover.leave(backend, key, limit, MoveRules::Homing) == MoveStart::Moves {
                     let (drains, _) = self.tier.change_drains();
                     drains.count_moved(backend);
                 }
@@ -205,7 +206,7 @@ impl Ring {
                 }
                 if mover.waits_for_tasks(backend) {
                     self.task_waits.ask_once(Plan::Flush(ticket, backend), key);
-                } else if mover.leave(backend, key, limit) == MoveStart::Moves {
+                } else if mover.leave(backend, key, limit, ticket.rules()) == MoveStart::Moves {
                     self.flushes.count_moved(ticket);
                 }
             }

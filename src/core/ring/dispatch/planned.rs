@@ -151,7 +151,7 @@ impl Ring {
                     let until = now + LONGEST_LOOK + longest_wait(self.tier.limits());
                     self.task_waits.await_departure(single, until);
                     let departures = self.moves.departures_mut();
-                    departures.begin(key, from, Some(single), &self.tier);
+                    departures.begin(key, from, Some(single), single.ticket.rules(), &self.tier);
                     continue;
                 }
                 self.carry_out(

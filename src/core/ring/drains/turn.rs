@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::PAUSE;
 use super::drain::{Drain, DrainState};
 use super::lines::log_done;
+use crate::evidence::MoveRules;
 use crate::moves::Moving;
 use crate::ring::commands::{GracePeriod, MoveLimit, Mover, ROOM_PAUSE, SHARDS_PER_TURN};
 use crate::ring::driver::Table;
@@ -157,7 +158,7 @@ impl Drain {
         } else if mover.waits_for_tasks(backend) {
             mover.ask_to_leave(backend, key, Some(mover.end_of_wait()), limit)
         } else {
-            mover.leave(backend, key, limit)
+            mover.leave(backend, key, limit, MoveRules::Homing)
         }
     }
 
@@ -171,8 +172,9 @@ impl Drain {
             else {
                 return true;
             };
-            self.shown.moved +=
-                u64::from(mover.leave(self.shown.backend, key, limit) == MoveStart::Moves);
+            self.shown.moved += u64::from(
+                mover.leave(self.shown.backend, key, limit, MoveRules::Homing) == MoveStart::Moves,
+            );
         }
         !mover.task_waits.has_free(plan)
     }

@@ -1,10 +1,12 @@
 //! The seam between the ring and the connections that its process has to backends.
 
+use std::task::Poll;
+
 use homing_wire::identity::BackendId;
 use homing_wire::ring::Closure;
 
 use super::LocalTask;
-use crate::evidence::Doubt;
+use crate::evidence::{Doubt, UserProcesses};
 use crate::{Mono, UserHash};
 
 /// Whom a process serves.
@@ -40,6 +42,15 @@ pub struct GivenUpConnection {
     pub doubt: Doubt,
 }
 
+/// What a backend's `who` has shown of one user.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UserListing {
+    /// When the `who` was sent.
+    pub asked: Mono,
+    /// `None`: it lacks the user.
+    pub processes: Option<UserProcesses>,
+}
+
 /// The connections of this process to backends, as the ring sees them. No method waits.
 pub trait BackendConnections {
     /// Whom this process serves.
@@ -65,13 +76,12 @@ pub trait BackendConnections {
     /// Whether the doveadm port of a backend is configured, and is not known to fail.
     fn can_kick_at(&self, backend: BackendId) -> bool;
 
-    /// Whether a new `who` justifies closing a user's sessions for a kick. It does not if it fails, or if it lists her new
-    /// session beside a process that has survived a kick. `None`: it is under way.
-    fn is_worth_kicking(&mut self, user: UserHash, backend: BackendId) -> Option<bool>;
+    /// The answer to a new `who`, which disturbs nobody. `None`: it has failed.
+    fn look_at(&mut self, user: UserHash, backend: BackendId) -> Poll<Option<UserListing>>;
 
-    /// Has a backend end the processes of a user, if that is possible within a second. Returns when the last `who` was
-    /// sent that has lacked the user.
-    fn kick_at(&mut self, user: UserHash, backend: BackendId) -> Option<Mono>;
+    /// Has a backend end the processes of a user, if that is possible within a second. Returns the last `who` since the
+    /// calls began.
+    fn kick_at(&mut self, user: UserHash, backend: BackendId) -> Option<UserListing>;
 
     /// What a backend's `who` shows of a user whose sessions at Dovecot's login processes were ended. If the calls go on
     /// for longer than a backend may take for a close, the user's connection is given up.

@@ -28,7 +28,9 @@ mod record_events;
 mod request;
 mod table;
 
-pub use backend_connections::{BackendConnections, Clientele, GivenUpConnection, OpenConnections};
+pub use backend_connections::{
+    BackendConnections, Clientele, GivenUpConnection, OpenConnections, UserListing,
+};
 pub use basics::{ConnId, Now, Permission};
 pub use command::{CommandError, DrainPace, Staying, TierCommand, check_drain, check_role};
 pub(crate) use ending::NOWHERE;

@@ -10,7 +10,7 @@ use thiserror::Error;
 use super::command::{CommandError, TierCommand};
 use super::event::Asker;
 use crate::UserHash;
-use crate::evidence::Sign;
+use crate::evidence::{MoveRules, Sign};
 use crate::home_records::{HomeChange, HomeRecordError};
 use crate::homes::Unsupported;
 use crate::placement_rules::StandbyDispute;
@@ -34,6 +34,28 @@ impl Ticket {
 
     /// The ticket of all requests whose answer nobody waits for. The tickets of operators never get so high.
     pub const UNAWAITED: Ticket = Ticket(Ticket::FIRST_OF_HOST_NAMES.0 - 1);
+
+    /// The mark of [`Ticket::of_director`]. The tickets of operators count nanoseconds since the boot, and stay below it.
+    const DIRECTOR: u64 = 1 << 61;
+
+    /// Marks an operator's ticket as that of `doveadm director` or a script of that protocol.
+    #[must_use]
+    pub fn of_director(self) -> Ticket {
+        Ticket(self.0 | Ticket::DIRECTOR)
+    }
+
+    /// An operator's ticket without that mark, for the order in which tickets were issued.
+    #[must_use]
+    pub fn unmarked(self) -> Ticket {
+        Ticket(self.0 & !Ticket::DIRECTOR)
+    }
+
+    pub(crate) fn rules(self) -> MoveRules {
+        match (Ticket::DIRECTOR..2 * Ticket::DIRECTOR).contains(&self.0) {
+            true => MoveRules::Director,
+            false => MoveRules::Homing,
+        }
+    }
 
     pub(crate) fn asker(self) -> Asker {
         match self >= Ticket::FIRST_OF_HEALTH {

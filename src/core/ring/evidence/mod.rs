@@ -13,12 +13,15 @@ mod missed_changes;
 mod serving;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::driver::{BackendConnections, Clientele, Event, Notice, Table};
 use super::records::RecordKeeper;
 use super::tier::TierState;
 use super::timers::Timer;
-use crate::evidence::{Connections, Doubt, GivenUp, HeldUsers, Obstacle, PROCESS_LIFETIME, Sign};
+use crate::evidence::{
+    Connections, Doubt, GivenUp, HeldUsers, Obstacle, PROCESS_LIFETIME, Sign, UserProcesses,
+};
 use crate::records::{Record, RecordChange, RecordKind};
 use crate::{Mono, UserHash, UserKey};
 use homing_wire::identity::BackendId;
@@ -30,6 +33,8 @@ pub(crate) use serving::Serving;
 
 /// With this many records, one for each backend stands for all further users. Each change rewrites their file.
 const MAX_USER_RECORDS: usize = 2000;
+/// How often the record of surviving processes is renewed, so that it does not expire before them.
+const RENEWAL_INTERVAL: Duration = Duration::from_mins(10);
 
 /// A record, as this process has known it.
 #[derive(Clone, Copy, Debug)]
@@ -190,6 +195,42 @@ impl Evidence {
         }
     }
 
+    /// Counts the connections of lost proxies to a backend as closed.
+    pub fn forget_lost_proxies(
+        &self,
+        backend: BackendId,
+        records: &mut RecordKeeper,
+        tier: &mut TierState,
+    ) {
+        if let Some((connections, _)) = self.given_up.of_lost_proxy(backend) {
+            records.lift(RecordKind::GivenUp, &connections.key(), tier);
+        }
+    }
+
+    /// A backend's `who` has listed processes that were kicked.
+    pub fn user_has_survivors(
+        &self,
+        user: UserHash,
+        backend: BackendId,
+        survivors: &UserProcesses,
+        records: &mut RecordKeeper,
+        tier: &mut TierState,
+    ) {
+        let connections = Connections {
+            backend,
+            user: Some(user),
+            doubt: Doubt::Kicked,
+        };
+        let text = survivors.to_text();
+        let known = tier.records().get(RecordKind::GivenUp, &connections.key());
+        let is_fresh = |age: &Age| tier.now().mono < age.known_since + RENEWAL_INTERVAL;
+        if known.is_none_or(|it| *it.text != text)
+            || !self.ages.get(&connections).is_none_or(is_fresh)
+        {
+            self.give_up_user(connections, &text, records, tier);
+        }
+    }
+
     /// A backend's `who` has lacked a user.
     pub fn user_is_gone(
         &self,
@@ -198,7 +239,7 @@ impl Evidence {
         records: &mut RecordKeeper,
         tier: &mut TierState,
     ) {
-        for doubt in [Doubt::Reset, Doubt::Dropped] {
+        for doubt in [Doubt::Kicked, Doubt::Reset, Doubt::Dropped] {
             let connections = Connections {
                 backend,
                 user: Some(user),
@@ -243,20 +284,34 @@ impl Evidence {
             return;
         }
         for connection in table.proxy().take_given_up(with_overdue) {
-            let (backend, doubt) = (connection.backend, connection.doubt);
-            let sign = self.signs.get(&backend);
-            if !is_required(backend, tier) || sign.is_some_and(|&sign| doubt.is_ended_by(sign)) {
-                continue;
-            }
-            let has_room = tier.records().count(RecordKind::GivenUp) < MAX_USER_RECORDS;
-            let (user, name) = connection.user.filter(|_| has_room).unzip();
+            let (user, name) = connection.user.unzip();
             let connections = Connections {
-                backend,
+                backend: connection.backend,
                 user,
-                doubt,
+                doubt: connection.doubt,
             };
             let name = Task::text(&name.unwrap_or_default());
-            give_up(connections, &name, records, tier);
+            self.give_up_user(connections, &name, records, tier);
+        }
+    }
+
+    /// Sets a user's record, unless it would end at once. Without room it is one for all users of the backend.
+    fn give_up_user(
+        &self,
+        connections: Connections,
+        text: &str,
+        records: &mut RecordKeeper,
+        tier: &mut TierState,
+    ) {
+        let Connections { backend, doubt, .. } = connections;
+        let sign = self.signs.get(&backend);
+        if !is_required(backend, tier) || sign.is_some_and(|&sign| doubt.is_ended_by(sign)) {
+            return;
+        }
+        if tier.records().count(RecordKind::GivenUp) < MAX_USER_RECORDS {
+            give_up(connections, text, records, tier);
+        } else {
+            give_up_all_at(backend, doubt, "", records, tier);
         }
     }
 
@@ -350,7 +405,7 @@ impl Evidence {
         let is_accounted_for = match doubt {
             Doubt::Relayed(proxy) if proxy == tier.mesh.me() => age.answered_since.is_some(),
             Doubt::Relayed(proxy) => !tier.mesh.is_listed(proxy),
-            Doubt::Reset | Doubt::Dropped | Doubt::LostProxy => false,
+            Doubt::Kicked | Doubt::Reset | Doubt::Dropped | Doubt::LostProxy => false,
         };
         let sign = self.signs.get(&backend);
         sign.is_some_and(|&sign| doubt.is_ended_by(sign))

@@ -11,11 +11,12 @@
 //! Otherwise the user stays, and nobody has to undo anything.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::task::Poll;
 use std::time::Duration;
 
-use crate::evidence::{GivenUp, HeldUsers, Obstacle};
+use crate::evidence::{Doubt, GivenUp, HeldUsers, MoveRules, Obstacle, UserProcesses};
 use crate::ring::commands::longest_wait;
-use crate::ring::driver::BackendConnections;
+use crate::ring::driver::{BackendConnections, UserListing};
 use crate::ring::evidence::{Evidence, Serving};
 use crate::ring::leases::FENCED_AFTER;
 use crate::ring::tier::TierState;
@@ -44,6 +45,7 @@ struct Departure {
     from: BackendId,
     /// The operator's command, unless the hash ring chooses the new backend.
     single: Option<SingleMove>,
+    rules: MoveRules,
     is_closing: bool,
     /// When the stage began. Earlier questions say nothing of it.
     since: Mono,
@@ -120,16 +122,19 @@ impl Departures {
         self.due.first().map(|&(at, _)| at)
     }
 
-    /// Begins a departure. An operator's move of one user replaces any other, which goes on otherwise.
+    /// Begins a departure. An operator's move of one user replaces any other, which goes on otherwise. The rules are
+    /// those of the latest command.
     pub fn begin(
         &mut self,
         key: UserKey,
         from: BackendId,
         single: Option<SingleMove>,
+        rules: MoveRules,
         tier: &TierState,
     ) {
         self.singles.extend(single);
         if let Some(known) = self.under_way.get_mut(&key) {
+            known.rules = rules;
             if let Some(overtaken) = single.and_then(|single| known.single.replace(single)) {
                 self.singles.remove(&overtaken);
             }
@@ -139,6 +144,7 @@ impl Departures {
         let departure = Departure {
             from,
             single,
+            rules,
             is_closing: false,
             since: now,
             deadline: now + LONGEST_LOOK,
@@ -215,8 +221,10 @@ impl Departures {
     /// `backend disable` is over.
     pub fn end_rests(&mut self, given_up: &GivenUp, tier: &TierState) {
         self.stayed.retain(|&backend, stayed| {
-            let is_lifted = matches!(stayed.obstacle, Obstacle::GivenUp { .. })
-                && !given_up.has_any_at(backend);
+            let is_lifted = matches!(
+                stayed.obstacle,
+                Obstacle::GivenUp { .. } | Obstacle::Survivors(_)
+            ) && !given_up.has_any_at(backend);
             let known = tier.backends().find(backend);
             let is_refused = known.is_some_and(|it| it.is_being_disabled(tier.records()));
             let is_over = std::mem::replace(&mut stayed.were_refused, is_refused) && !is_refused;
@@ -425,20 +433,25 @@ impl Departure {
     ) -> Option<Verdict> {
         let can_kick = proxy.can_kick_at(self.from);
         let closed_since = self.closed_since.take();
+        let kept = evidence.obstacle(key.hash, self.from, now);
+        let kept = kept.filter(|_| self.rules == MoveRules::Homing);
         let obstacle = match finding {
             Finding::Open => return None,
             Finding::Overdue(obstacle) if self.is_closing && can_kick => obstacle,
             Finding::Overdue(obstacle) => return Some(Verdict::Stays(obstacle)),
-            Finding::Free => match evidence.obstacle(key.hash, self.from, now) {
+            Finding::Free => match kept {
                 Some((obstacle, since)) if !can_kick => {
                     let until = self.deadline.min(since + patience);
                     return (!may_pass(&obstacle, until, now)).then_some(Verdict::Stays(obstacle));
                 }
                 kept if !self.is_closing => {
-                    if let Some((obstacle, _)) = kept
-                        && !proxy.is_worth_kicking(key.hash, self.from)?
-                    {
-                        return Some(Verdict::Stays(obstacle));
+                    if let Some((obstacle, _)) = kept {
+                        let Poll::Ready(listing) = proxy.look_at(key.hash, self.from) else {
+                            return None;
+                        };
+                        if let Some(obstacle) = obstacle_to_kick(obstacle, listing) {
+                            return Some(Verdict::Stays(obstacle));
+                        }
                     }
                     self.is_closing = true;
                     self.since = now;
@@ -452,11 +465,37 @@ impl Departure {
                 }
             },
         };
-        let absent_at = proxy.kick_at(key.hash, self.from);
-        if self.closed_since.is_some() && absent_at >= self.closed_since {
+        let listing = proxy.kick_at(key.hash, self.from);
+        let shows_absence = |it: &UserListing| {
+            it.processes.is_none() && self.closed_since.is_some_and(|since| since <= it.asked)
+        };
+        if listing.as_ref().is_some_and(shows_absence) {
             return Some(Verdict::Leaves(true));
         }
         let first_kick = *self.kicked.get_or_insert(now);
-        (first_kick + KICK_TIME <= now).then_some(Verdict::Stays(obstacle))
+        (first_kick + KICK_TIME <= now).then(|| {
+            // The first `who` precedes the kick, and is the last one if the backend falls silent.
+            let late = listing.filter(|it| first_kick + KICK_TIME / 2 <= it.asked);
+            let survivors = late.and_then(|it| it.processes);
+            Verdict::Stays(survivors.map_or(obstacle, Obstacle::Survivors))
+        })
     }
+}
+
+/// Why a user whom a record keeps is not disconnected for a kick: `who` has failed, or lists her new session beside
+/// processes that have survived the last kick.
+fn obstacle_to_kick(recorded: Obstacle, listing: Option<UserListing>) -> Option<Obstacle> {
+    let Some(listing) = listing else {
+        return Some(recorded);
+    };
+    let Obstacle::GivenUp {
+        doubt: Doubt::Kicked,
+        whose,
+        ..
+    } = recorded
+    else {
+        return None;
+    };
+    let survivors = UserProcesses::of_text(&whose)?.beside_new_session(&listing.processes?);
+    survivors.map(Obstacle::Survivors)
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::task::Poll;
 
 use homing_wire::ring::QuietTest;
 
@@ -147,11 +148,11 @@ impl BackendConnections for Users {
         false
     }
 
-    fn is_worth_kicking(&mut self, _: UserHash, _: BackendId) -> Option<bool> {
-        Some(true)
+    fn look_at(&mut self, _: UserHash, _: BackendId) -> Poll<Option<UserListing>> {
+        Poll::Ready(None)
     }
 
-    fn kick_at(&mut self, _: UserHash, _: BackendId) -> Option<Mono> {
+    fn kick_at(&mut self, _: UserHash, _: BackendId) -> Option<UserListing> {
         None
     }
 

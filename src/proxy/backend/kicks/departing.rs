@@ -7,17 +7,18 @@
 //! | kick | wait at all proxies | the same, and kicks |
 
 use std::collections::BTreeMap;
+use std::task::Poll;
 use std::time::Duration;
 
 use homing_core::evidence::Doubt;
-use homing_core::ring::GivenUpConnection;
+use homing_core::ring::{GivenUpConnection, UserListing};
 use homing_core::{Mono, UserHash};
 use homing_wire::identity::BackendId;
 use homing_wire::ring::Closure;
 use parking_lot::Mutex;
 
+use super::listed_users::ListedUsers;
 use super::round::LIST_TIMEOUT;
-use super::survivors::{ListedUsers, Survivors};
 use crate::backend::unclosed::CLOSE_TIMEOUT;
 
 /// How long one request counts. The ring repeats it five times a second, and holds up the logins for seconds more.
@@ -26,22 +27,21 @@ const REQUEST_LASTS: Duration = Duration::from_secs(1);
 const SILENCE_LASTS: Duration = LIST_TIMEOUT.saturating_mul(2);
 
 /// A request for a watch or a kick.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 struct Request {
     /// When the request was first made, or its connection last given up.
     since: Mono,
     until: Mono,
     /// False: the processes may end by themselves.
     kicks: bool,
-    /// When the last `who` was sent that has lacked the user.
-    absent_at: Option<Mono>,
+    /// The last `who` since the request was first made.
+    listing: Option<UserListing>,
 }
 
-#[derive(Clone, Copy)]
 struct Look {
     since: Mono,
     until: Mono,
-    is_worth_kicking: Option<bool>,
+    listing: Option<UserListing>,
 }
 
 /// A round that has failed. That counts for all users.
@@ -59,21 +59,21 @@ struct Requests {
     /// Since the last list the backend's connections were given up, or an operator has said that it is off. Giving them
     /// up again would undo an overrule.
     is_silence_known: bool,
-    survivors: Survivors,
 }
 
 impl Requests {
     /// Makes or repeats a request. Returns whether it is new.
     fn renew(&mut self, user: UserHash, kicks: bool, now: Mono) -> (bool, Request) {
-        let known = self.by_user.get(&user).filter(|it| now < it.until).copied();
+        let known = self.by_user.remove(&user).filter(|it| now < it.until);
+        let is_new = known.is_none();
         let request = Request {
-            since: known.map_or(now, |it| it.since),
+            since: known.as_ref().map_or(now, |it| it.since),
             until: now + REQUEST_LASTS,
-            kicks: kicks || known.is_some_and(|it| it.kicks),
-            absent_at: known.and_then(|it| it.absent_at),
+            kicks: kicks || known.as_ref().is_some_and(|it| it.kicks),
+            listing: known.and_then(|it| it.listing),
         };
-        self.by_user.insert(user, request);
-        (known.is_none(), request)
+        self.by_user.insert(user, request.clone());
+        (is_new, request)
     }
 
     /// The failure of the last round. It lasts while the ring asks, since the next round may be half a minute away.
@@ -85,9 +85,7 @@ impl Requests {
 
     /// Whether later requests depend on anything here.
     fn has_history(&self, now: Mono) -> bool {
-        self.failure.as_ref().is_some_and(|it| now < it.until)
-            || self.is_silence_known
-            || !self.survivors.is_empty()
+        self.failure.as_ref().is_some_and(|it| now < it.until) || self.is_silence_known
     }
 }
 
@@ -100,28 +98,41 @@ pub(super) struct DepartingUsers {
 
 impl DepartingUsers {
     /// Makes or repeats a request for a look. Returns whether it is new, and the result of
-    /// [`homing_core::ring::BackendConnections::is_worth_kicking`].
-    pub fn look(&self, user: UserHash, backend: BackendId, now: Mono) -> (bool, Option<bool>) {
+    /// [`homing_core::ring::BackendConnections::look_at`].
+    pub fn look(
+        &self,
+        user: UserHash,
+        backend: BackendId,
+        now: Mono,
+    ) -> (bool, Poll<Option<UserListing>>) {
         let mut all = self.by_backend.lock();
         let requests = all.entry(backend).or_default();
-        let known = requests.looks.remove(&user).filter(|it| now < it.until);
-        if let Some(answer) = known.and_then(|it| it.is_worth_kicking) {
-            return (false, Some(answer));
+        let mut known = requests.looks.remove(&user).filter(|it| now < it.until);
+        if let Some(listing) = known.as_mut().and_then(|it| it.listing.take()) {
+            return (false, Poll::Ready(Some(listing)));
         }
         let look = Look {
-            since: known.map_or(now, |it| it.since),
+            since: known.as_ref().map_or(now, |it| it.since),
             until: now + REQUEST_LASTS,
-            is_worth_kicking: None,
+            listing: None,
         };
         requests.looks.insert(user, look);
-        (known.is_none(), requests.failure(now).map(|_| false))
+        let answer = requests
+            .failure(now)
+            .map_or(Poll::Pending, |_| Poll::Ready(None));
+        (known.is_none(), answer)
     }
 
-    /// Makes or repeats a request for a kick. Returns whether it is new, and when a `who` has last lacked the user.
-    pub fn kick(&self, user: UserHash, backend: BackendId, now: Mono) -> (bool, Option<Mono>) {
+    /// Makes or repeats a request for a kick. Returns whether it is new, and the last `who`.
+    pub fn kick(
+        &self,
+        user: UserHash,
+        backend: BackendId,
+        now: Mono,
+    ) -> (bool, Option<UserListing>) {
         let mut all = self.by_backend.lock();
         let (is_new, request) = all.entry(backend).or_default().renew(user, true, now);
-        (is_new, request.absent_at)
+        (is_new, request.listing)
     }
 
     /// Makes or repeats a request for a watch. Returns whether it is new, and the result of
@@ -130,7 +141,8 @@ impl DepartingUsers {
         let mut all = self.by_backend.lock();
         let requests = all.entry(backend).or_default();
         let (is_new, request) = requests.renew(user, false, now);
-        if request.absent_at >= Some(request.since) {
+        let shows_absence = |it: UserListing| it.processes.is_none() && request.since <= it.asked;
+        if request.listing.is_some_and(shows_absence) {
             return (is_new, Closure::Watched);
         }
         let closure = match requests.failure(now) {
@@ -186,27 +198,23 @@ impl DepartingUsers {
         };
         requests.failure = None;
         requests.is_silence_known = false;
-        let survivors = &mut requests.survivors;
-        survivors.follow(listed);
+        let listing = |user| UserListing {
+            asked,
+            processes: listed.processes(user),
+        };
         for (&user, request) in &mut requests.by_user {
-            let name = listed.name(user);
-            request.absent_at = name.is_none().then_some(asked);
-            let Some(name) = name.filter(|_| asked < request.until) else {
-                continue;
-            };
-            if request.kicks {
-                survivors.add(user, listed, asked);
-            } else if request.since + CLOSE_TIMEOUT <= asked {
+            let is_overdue = (request.since + CLOSE_TIMEOUT..request.until).contains(&asked);
+            if let Some(processes) = &request.listing.insert(listing(user)).processes
+                && is_overdue
+                && !request.kicks
+            {
                 request.since = asked;
-                self.give_up(backend, Some((user, name)));
+                self.give_up(backend, Some((user, processes.user.as_bytes())));
             }
         }
         for (&user, look) in &mut requests.looks {
-            if look.since <= asked && asked < look.until {
-                look.is_worth_kicking = Some(!survivors.has_new_session(user, listed));
-                if survivors.take_renewal(user, asked) {
-                    self.give_up(backend, listed.name(user).map(|name| (user, name)));
-                }
+            if (look.since..look.until).contains(&asked) {
+                look.listing = Some(listing(user));
             }
         }
     }
@@ -269,12 +277,6 @@ mod tests {
         all.map(|it| Some(it.user?.0)).collect()
     }
 
-    fn look(users: &DepartingUsers, pids: &[u32], now: u64) -> Option<bool> {
-        assert_eq!(users.look(ANN, backend(), at(now)), (true, None));
-        list(users, pids, now);
-        users.look(ANN, backend(), at(now)).1
-    }
-
     #[test]
     fn only_a_who_after_the_request_shows_that_a_user_is_gone() {
         let users = DepartingUsers::default();
@@ -308,7 +310,7 @@ mod tests {
                 assert!(!users.has_requests(backend(), at(began + 2000)));
                 for now in (began + 2000 + later..began + 20_000).step_by(500) {
                     assert_eq!(users.watch(ANN, backend(), at(now)).1, closure);
-                    assert_eq!(users.look(ANN, backend(), at(now)).1, Some(false));
+                    assert_eq!(users.look(ANN, backend(), at(now)).1, Poll::Ready(None));
                 }
                 assert_eq!(given_up(&users), Vec::from_iter(is_silence.then_some(None)));
                 list(&users, &[17], began + 30_000);
@@ -326,21 +328,15 @@ mod tests {
     }
 
     #[test]
-    fn a_new_session_is_spared_while_a_kicked_process_runs() {
+    fn a_look_is_answered_by_a_later_who_and_kicks_nobody() {
         let users = DepartingUsers::default();
-        assert_eq!(look(&users, &[17, 18], 0), Some(true));
-        users.kick(ANN, backend(), at(100));
-        list(&users, &[17, 18], 200);
-        list(&users, &[17], 400);
-        assert!(!users.has_requests(backend(), at(2000)));
-
-        assert_eq!(look(&users, &[17, 19], 20_000), Some(false));
-        assert_eq!(given_up(&users), [Some(ANN)]);
-        assert_eq!(look(&users, &[17], 40_000), Some(true));
-        assert_eq!(given_up(&users), []);
-        assert_eq!(look(&users, &[17, 18], 700_000), Some(false));
-        assert_eq!(given_up(&users), [Some(ANN)]);
-        assert_eq!(look(&users, &[18], 2_000_000), Some(true));
-        assert_eq!(given_up(&users), []);
+        assert_eq!(users.look(ANN, backend(), at(100)), (true, Poll::Pending));
+        list(&users, &[17], 50);
+        assert_eq!(users.look(ANN, backend(), at(200)), (false, Poll::Pending));
+        list(&users, &[17, 19], 250);
+        assert!(!users.must_kick(ANN, backend(), at(250)));
+        let (_, answer) = users.look(ANN, backend(), at(300));
+        let pids = answer.map(|listing| Some(listing?.processes?.pids));
+        assert_eq!(pids, Poll::Ready(Some([17, 19].into())));
     }
 }

@@ -9,33 +9,34 @@
 //! | `access` | the port, password and TLS of a backend |
 //! | `check` | the periodic login at each port |
 //! | `departing` | users whose move waits for a `who` without them |
+//! | `listed_users` | a `who`, by user hash |
 //! | `listings` | users at a backend whom the user table lacks |
 //! | `places` | whether a user lives at a backend |
 //! | `queue` | the work at one backend: whom to kick, and how long to wait |
 //! | `report` | the log and the metrics |
 //! | `returns` | backends that come back into service |
 //! | `round` | one connection |
-//! | `survivors` | processes that a kick has not ended |
 //! | `sweep` | the search for all users of a backend who live elsewhere |
 //! | `worker` | the thread's loop |
 
 mod access;
 mod check;
 mod departing;
+mod listed_users;
 mod listings;
 mod places;
 mod queue;
 mod report;
 mod returns;
 mod round;
-mod survivors;
 mod sweep;
 mod worker;
 
 use std::sync::{Arc, OnceLock};
+use std::task::Poll;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use homing_core::ring::GivenUpConnection;
+use homing_core::ring::{GivenUpConnection, UserListing};
 use homing_core::snapshot::Snapshot;
 use homing_core::{Mono, UserHash};
 use homing_os::clock;
@@ -117,8 +118,8 @@ impl BackendKicks {
         self.has_port_at(backend, snapshot) && !self.failing_ports.load().iter().any(fails)
     }
 
-    /// See [`homing_core::ring::BackendConnections::is_worth_kicking`].
-    pub fn is_worth_kicking(&self, user: UserHash, backend: BackendId) -> Option<bool> {
+    /// See [`homing_core::ring::BackendConnections::look_at`].
+    pub fn look_at(&self, user: UserHash, backend: BackendId) -> Poll<Option<UserListing>> {
         self.pass_on(self.departing.look(user, backend, clock::mono()), backend)
     }
 
@@ -132,7 +133,7 @@ impl BackendKicks {
     }
 
     /// See [`homing_core::ring::BackendConnections::kick_at`].
-    pub fn kick_departing(&self, user: UserHash, backend: BackendId) -> Option<Mono> {
+    pub fn kick_departing(&self, user: UserHash, backend: BackendId) -> Option<UserListing> {
         self.pass_on(self.departing.kick(user, backend, clock::mono()), backend)
     }
 

@@ -12,12 +12,12 @@ use homing_wire::identity::BackendId;
 
 use super::BackendKicks;
 use super::departing::DepartingUsers;
+use super::listed_users::ListedUsers;
 use super::listings::Listings;
 use super::places::Places;
 use super::report::KickReport;
 use super::returns::ReturnGuard;
 use super::round::RoundError;
-use super::survivors::ListedUsers;
 use super::sweep::Sweep;
 use crate::registry::LiveSession;
 

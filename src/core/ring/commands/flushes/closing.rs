@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use super::last_check::LastCheck;
 use super::{BackendFlush, Findings, MAX_STRANDED, add_late_users, kick_everywhere};
-use crate::evidence::Obstacle;
+use crate::evidence::{MoveRules, Obstacle};
 use crate::ring::backends::{BackendLines, Fate};
 use crate::ring::commands::mover::Mover;
 use crate::ring::driver::Table;
@@ -97,12 +97,12 @@ impl Closing {
 impl BackendFlush {
     /// Whether the flush is to close this backend. Its users' logins wait meanwhile.
     pub(super) fn closes(&self, backend: BackendId, tier: &TierState) -> bool {
-        tier.requires_evidence() && self.locks_out(backend, tier)
+        tier.requires_evidence() && self.is_last_disabled(backend, tier)
     }
 
     /// Whether the users of a backend that is down lose it although they get no other. Only an operator who has named
     /// it orders that.
-    pub(super) fn locks_out(&self, backend: BackendId, tier: &TierState) -> bool {
+    pub(super) fn is_last_disabled(&self, backend: BackendId, tier: &TierState) -> bool {
         let known = tier.backends().find(backend);
         self.disables(backend, tier) && known.is_some_and(|known| !tier.has_substitute(known))
     }
@@ -117,7 +117,7 @@ impl BackendFlush {
     ) {
         if self.closes(backend, mover.tier) && evidence::is_required(backend, mover.tier) {
             let departures = mover.moves.departures_mut();
-            departures.begin(key, backend, None, mover.tier);
+            departures.begin(key, backend, None, self.ticket.rules(), mover.tier);
             self.holding.follow(key, departures);
         }
     }
@@ -164,7 +164,8 @@ impl BackendFlush {
         }
         let now = mover.tier.now().mono;
         // A forgotten user would get any backend that comes up.
-        let kept = is_confirmed.then(|| closing.obstacle(backend, mover));
+        let heeds_records = self.ticket.rules() == MoveRules::Homing;
+        let kept = (is_confirmed && heeds_records).then(|| closing.obstacle(backend, mover));
         let kept = kept.flatten();
         if kept.is_some() || deadline <= now {
             match kept {

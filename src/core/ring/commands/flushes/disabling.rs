@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::{BackendFlush, FlushCommand, Flushes};
 use crate::backends::{Backend, disabling};
+use crate::evidence::MoveRules;
 use crate::records::RecordKind;
 use crate::ring::commands::mover::Mover;
 use crate::ring::driver::{Table, Ticket};
@@ -22,17 +23,17 @@ impl Flushes {
     /// due at once, since the status names the users who stay only after an attempt.
     pub fn retry_disabled(&mut self, is_upgrading: bool, tier: &mut TierState) {
         let now = tier.now().mono;
-        let is_our_task = tier.records().count(RecordKind::Disabling) > 0
-            && !is_upgrading
-            && tier.is_synced()
-            && Serving::is_lowest(tier);
+        let has_records = tier.records().count(RecordKind::Disabling) > 0;
         let is_running = self.active.iter().any(BackendFlush::is_retry);
+        let timers = tier.mesh.timers_mut();
+        if has_records && !is_running && timers.get(Timer::Disabling).is_some_and(|at| now < at) {
+            return;
+        }
+        let is_our_task =
+            has_records && !is_upgrading && tier.is_synced() && Serving::is_lowest(tier);
         let timers = tier.mesh.timers_mut();
         if !is_our_task {
             return timers.stop(Timer::Disabling);
-        }
-        if !is_running && timers.get(Timer::Disabling).is_some_and(|at| now < at) {
-            return;
         }
         timers.set(Timer::Disabling, now + RETRY_PAUSE);
         if is_running {
@@ -82,6 +83,7 @@ impl BackendFlush {
         if !has_users {
             (mover.records).lift(RecordKind::Disabling, &disabling::key(backend), tier);
         } else if self.disables(backend, tier)
+            && self.ticket.rules() == MoveRules::Homing
             && evidence::is_required(backend, tier)
             && let Some(record) = tier.backends().find(backend).map(Backend::disabling_record)
         {

@@ -193,7 +193,12 @@ impl BackendFlush {
         let entry = mover.tier.entry_of(key, mover.table);
         if entry.is_some_and(|entry| entry.is_weak()) && mover.tier.mesh.right().is_some()
             || !self.evacuates(backend, mover.tier)
-            || mover.leave(backend, key, MoveLimit::Parallel(self.max_moves)) != MoveStart::Moves
+            || mover.leave(
+                backend,
+                key,
+                MoveLimit::Parallel(self.max_moves),
+                self.ticket.rules(),
+            ) != MoveStart::Moves
         {
             return false;
         }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{BackendFlush, FlushPause};
-use crate::evidence::{HeldUsers, Obstacle};
+use crate::evidence::{HeldUsers, MoveRules, Obstacle};
 use crate::ring::commands::mover::{Mover, ROOM_PAUSE};
 use crate::ring::driver::{Asker, BackendConnections, CommandError, Table};
 use crate::ring::moves::departures::Departures;
@@ -111,29 +111,52 @@ impl Holding {
     }
 }
 
-/// Why a backend that must be empty keeps getting new users, and since when this proxy knows that.
-pub(super) fn obstacle_of_new_users<T: Table>(
-    backend: BackendId,
-    mover: &Mover<'_, T>,
-) -> Option<(Obstacle, Mono)> {
-    let obstacle = (mover.evidence).obstacle_of_new_users(backend, mover.tier.now().mono);
-    obstacle.filter(|_| !mover.tier.backends().find(backend).is_some_and(takes_users))
-}
-
-/// Whether the backend's `who` may end that obstacle in a moment. If so, the next turn is planned.
-pub(super) fn awaits_listing<T: Table>(backend: BackendId, mover: &mut Mover<'_, T>) -> bool {
-    let now = mover.tier.now().mono;
-    let is_new = |(_, since): (Obstacle, Mono)| now < since + LISTING_TIME;
-    let waits = obstacle_of_new_users(backend, mover).is_some_and(is_new)
-        && mover.table.proxy().can_kick_at(backend);
-    if waits {
-        let timers = mover.tier.mesh.timers_mut();
-        timers.advance(Timer::Flushes, now + ROOM_PAUSE);
-    }
-    waits
+fn must_be_empty(backend: BackendId, tier: &TierState) -> bool {
+    !tier.backends().find(backend).is_some_and(takes_users)
 }
 
 impl BackendFlush {
+    /// Why a backend that must be empty keeps getting new users, and since when this proxy knows that.
+    pub(super) fn obstacle_of_new_users<T: Table>(
+        &self,
+        backend: BackendId,
+        mover: &Mover<'_, T>,
+    ) -> Option<(Obstacle, Mono)> {
+        let obstacle = (mover.evidence).obstacle_of_new_users(backend, mover.tier.now().mono);
+        obstacle.filter(|_| {
+            self.ticket.rules() == MoveRules::Homing && must_be_empty(backend, mover.tier)
+        })
+    }
+
+    /// Whether the backend's `who` may end that obstacle in a moment. If so, the next turn is planned.
+    pub(super) fn awaits_listing<T: Table>(
+        &self,
+        backend: BackendId,
+        mover: &mut Mover<'_, T>,
+    ) -> bool {
+        let now = mover.tier.now().mono;
+        let is_new = |(_, since): (Obstacle, Mono)| now < since + LISTING_TIME;
+        let waits = self
+            .obstacle_of_new_users(backend, mover)
+            .is_some_and(is_new)
+            && mover.table.proxy().can_kick_at(backend);
+        if waits {
+            let timers = mover.tier.mesh.timers_mut();
+            timers.advance(Timer::Flushes, now + ROOM_PAUSE);
+        }
+        waits
+    }
+
+    /// Ends that obstacle at a backend that the director's flush empties.
+    pub(super) fn release_new_users<T: Table>(&self, backend: BackendId, mover: &mut Mover<'_, T>) {
+        if self.ticket.rules() == MoveRules::Director
+            && must_be_empty(backend, mover.tier)
+            && !self.holding.has_held_users()
+        {
+            (mover.evidence).forget_lost_proxies(backend, mover.records, mover.tier);
+        }
+    }
+
     /// Takes the verdicts on the departures that this flush has begun. Returns whether some are still to come.
     pub(super) fn awaits_departures<T: Table>(
         &mut self,

@@ -425,7 +425,7 @@ impl BackendFlush {
             if !self.move_found_users(backend, pace, mover) {
                 return false;
             }
-            if self.shard == 0 && holding::awaits_listing(backend, mover) {
+            if self.shard == 0 && self.awaits_listing(backend, mover) {
                 return false;
             }
             let list = mover.task_waits.get(Plan::Flush(self.ticket, backend));
@@ -506,7 +506,8 @@ impl BackendFlush {
             }
             if self.holding.contains(key) {
                 // She has had her attempt.
-            } else if mover.is_kept(key, backend) || grace.is_some() && mover.is_held(key, backend)
+            } else if mover.is_kept(key, backend, self.ticket.rules())
+                || grace.is_some() && mover.is_held(key, backend)
             {
                 self.holding.add(key, backend, mover.moves.departures());
             } else if waits_for_tasks {
@@ -624,7 +625,7 @@ impl BackendFlush {
             Some(to) => {
                 self.findings.is_occupied = true;
                 self.moved += 1;
-                mover.start(key, backend, to, self.limit(mover));
+                mover.start(key, backend, to, self.limit(mover), self.ticket.rules());
                 self.holding.follow(key, mover.moves.departures());
             }
             None => {
@@ -650,7 +651,8 @@ impl BackendFlush {
         lines: &mut BackendLines,
         mover: &mut Mover<'_, T>,
     ) {
-        let of_new_users = holding::obstacle_of_new_users(backend, mover);
+        self.release_new_users(backend, mover);
+        let of_new_users = self.obstacle_of_new_users(backend, mover);
         let tier = &mut *mover.tier;
         self.shard = 0;
         self.backlog.passed(self.moved);
@@ -721,7 +723,7 @@ impl BackendFlush {
     /// there, and only the time of that flush makes it forget them. With fencing it forgets them with its lease.
     fn must_note_closing(&self, backend: BackendId, tier: &TierState) -> bool {
         let known = tier.backends().find(backend);
-        self.locks_out(backend, tier) && known.is_some_and(|known| !known.is_closed())
+        self.is_last_disabled(backend, tier) && known.is_some_and(|known| !known.is_closed())
     }
 
     /// Whether somebody may have come to a backend that must be empty since it was looked through: by a move, a
