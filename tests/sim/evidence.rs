@@ -469,15 +469,23 @@ fn the_flush_of_the_director_empties_a_dead_backend_also_after_a_lost_proxy() {
 }
 
 #[test]
-fn the_flush_of_the_director_leaves_a_user_whose_connection_is_open_and_serves_her() {
-    let mut world = world(3, 1, false, |_| {});
-    let mut scene = Scene::new(&mut world, false);
-    scene.site.world.processes.stuck.insert(scene.user);
-    let flush = scene.disable([scene.backend]);
-    let answer = scene.site.director_command(&flush);
-    assert!(matches!(obstacle(answer), Obstacle::Overdue(_)));
-    scene.site.wait(10 * SECOND);
-    assert!(scene.is_served() && !scene.has_left(scene.user));
+fn an_open_connection_keeps_a_user_from_the_director_until_her_backend_is_down() {
+    for is_last_backend in [false, true] {
+        let mut world = world(3, 1, false, |_| {});
+        let mut scene = Scene::new(&mut world, false);
+        scene.site.switch_off(scene.backend);
+        let answer = scene.site.director_command(&scene.move_request());
+        assert!(matches!(obstacle(answer), Obstacle::Overdue(_)));
+        let flush = match is_last_backend {
+            true => scene.disable_all_backends(),
+            false => scene.disable([scene.backend]),
+        };
+        assert_eq!(scene.site.director_command(&flush), Some(Answer::Done));
+        scene.site.wait(10 * SECOND);
+        let place = scene.site.world.known_at(0, scene.user);
+        assert!(place.is_none_or(|(backend, _)| backend != scene.backend));
+        assert_eq!(scene.is_served(), !is_last_backend);
+    }
 }
 
 #[test]

@@ -11,9 +11,9 @@ use homing_api::operator::backends::SaveQuery;
 use homing_api::requests::{ApiRequest, Completed};
 use homing_api::{Fault, Response, Whose, rows};
 use homing_cluster::messages::{health, ring};
-use homing_core::UserHash;
 use homing_core::log_limit::AUDIT;
 use homing_core::ring::{Request, Ticket, Whereabouts};
+use homing_core::{UserHash, UserKey};
 use homing_os::{clock, known_names, resolver};
 use homing_wire::admin::{Command, Fact, LOCKED_OUT, Reply, Weight};
 use homing_wire::audit::{AdminClient, AuditEntry, Endpoint, LoggedCommand};
@@ -251,8 +251,18 @@ impl AdminIo {
     ) -> Response {
         let mut facts = rows::facts(user.hash, known, user.failed_logins);
         let snapshot = self.setup.daemon.user_table.snapshot();
-        let entry = known.and_then(|known| known.entry);
-        if entry.is_some_and(|it| snapshot.refuses_logins(it.backend())) {
+        let hash = user.hash;
+        let first_place = || {
+            snapshot.place(UserKey {
+                tag: snapshot.tag(&user.tag)?,
+                hash,
+            })
+        };
+        let place = known.and_then(|known| Some(known.entry?.backend()));
+        if place
+            .or_else(first_place)
+            .is_some_and(|slot| snapshot.refuses_logins(slot))
+        {
             facts.push((LOCKED_OUT.to_owned(), "yes".to_owned()));
         }
         self.look_up(user.hash, &user.tag, facts)

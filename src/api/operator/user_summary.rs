@@ -129,7 +129,9 @@ fn state(user: &str, places: &[Why], report: &RingReport) -> String {
     }
     let is_locked_out = |place: &&Why| place.extra.iter().any(|(name, _)| name == LOCKED_OUT);
     let locked_out = places.iter().find(is_locked_out);
-    if let Some(backend) = locked_out.and_then(|place| place.current.as_ref()) {
+    if let Some(backend) =
+        locked_out.and_then(|place| place.current.as_ref().or(place.hashed.as_ref()))
+    {
         return format!(
             "{user} cannot log in: the user must stay at backend {backend}, which is disabled. See `homing status`."
         );

@@ -52,7 +52,8 @@ pub enum Doubt {
 pub(crate) enum MoveRules {
     /// A connection that was given up counts as open.
     Homing,
-    /// It counts as closed, since the scripts of Dovecot's director know no `overrule`.
+    /// It counts as closed, and so does any connection to a backend that is down: the scripts of Dovecot's director know
+    /// no `overrule`.
     Director,
 }
 

@@ -118,7 +118,7 @@ impl<T: Table> Mover<'_, T> {
         limit: MoveLimit,
         rules: MoveRules,
     ) {
-        if evidence::is_required(from, self.tier) {
+        if evidence::is_required_by(rules, from, self.tier) {
             let departures = self.moves.departures_mut();
             departures.begin(key, from, None, rules, self.tier);
         } else {

@@ -82,7 +82,9 @@ impl Ring {
             &Request::Command(TierCommand::Move(user, to))
                 if self.awaits_entry(user, to, table)
                     || self.move_waits(user, to, table)
-                    || self.departure_for(user, to, table).is_some() =>
+                    || self
+                        .departure_for(SingleMove { ticket, user, to }, table)
+                        .is_some() =>
             {
                 self.plan_move(SingleMove { ticket, user, to })
             }

@@ -75,15 +75,14 @@ impl Ring {
     /// or changes nothing.
     pub(super) fn departure_for<T: Table>(
         &mut self,
-        user: UserHash,
-        to: BackendId,
+        SingleMove { ticket, user, to }: SingleMove,
         table: &mut T,
     ) -> Option<(UserKey, BackendId)> {
         let tier = &mut self.tier;
         let (key, _) = UserMoves::check_target(user, to, tier, table).ok()?;
         let entry = tier.peek(key, table).filter(|entry| !entry.is_killing())?;
         let from = tier.address_of(entry.backend())?;
-        (from != to && evidence::is_required(from, tier)).then_some((key, from))
+        (from != to && evidence::is_required_by(ticket.rules(), from, tier)).then_some((key, from))
     }
 
     /// Has a move wait. It is answered when it begins, or fails.
@@ -147,7 +146,7 @@ impl Ring {
             let result = if is_due && !is_departing {
                 self.task_waits.remove(plan, &mut self.tier);
                 self.graceful.forget(single.ticket);
-                if let Some((key, from)) = self.departure_for(single.user, single.to, table) {
+                if let Some((key, from)) = self.departure_for(single, table) {
                     let until = now + LONGEST_LOOK + longest_wait(self.tier.limits());
                     self.task_waits.await_departure(single, until);
                     let departures = self.moves.departures_mut();

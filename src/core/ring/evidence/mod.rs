@@ -20,7 +20,8 @@ use super::records::RecordKeeper;
 use super::tier::TierState;
 use super::timers::Timer;
 use crate::evidence::{
-    Connections, Doubt, GivenUp, HeldUsers, Obstacle, PROCESS_LIFETIME, Sign, UserProcesses,
+    Connections, Doubt, GivenUp, HeldUsers, MoveRules, Obstacle, PROCESS_LIFETIME, Sign,
+    UserProcesses,
 };
 use crate::records::{Record, RecordChange, RecordKind};
 use crate::{Mono, UserHash, UserKey};
@@ -80,6 +81,12 @@ pub(crate) fn is_required(backend: BackendId, tier: &TierState) -> bool {
     tier.requires_evidence()
         && tier.leases().unfenced().next().is_none()
         && known.is_some_and(|known| tier.role(known).is_none())
+}
+
+/// [`is_required`], for the moves of a command with these rules.
+pub(crate) fn is_required_by(rules: MoveRules, backend: BackendId, tier: &TierState) -> bool {
+    let is_down = || tier.backends().find(backend).is_some_and(|it| it.down);
+    is_required(backend, tier) && !(rules == MoveRules::Director && is_down())
 }
 
 impl Evidence {

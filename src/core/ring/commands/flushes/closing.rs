@@ -11,11 +11,10 @@ use std::time::Duration;
 
 use super::last_check::LastCheck;
 use super::{BackendFlush, Findings, MAX_STRANDED, add_late_users, kick_everywhere};
-use crate::evidence::{MoveRules, Obstacle};
+use crate::evidence::Obstacle;
 use crate::ring::backends::{BackendLines, Fate};
 use crate::ring::commands::mover::Mover;
 use crate::ring::driver::Table;
-use crate::ring::evidence;
 use crate::ring::leases::{Barrier, FENCED_AFTER, Renewal, RollOutcome, Rule};
 use crate::ring::mesh::Mesh;
 use crate::ring::moves::leaving::still_on;
@@ -115,7 +114,7 @@ impl BackendFlush {
         backend: BackendId,
         mover: &mut Mover<'_, T>,
     ) {
-        if self.closes(backend, mover.tier) && evidence::is_required(backend, mover.tier) {
+        if self.closes(backend, mover.tier) && self.needs_evidence(backend, mover.tier) {
             let departures = mover.moves.departures_mut();
             departures.begin(key, backend, None, self.ticket.rules(), mover.tier);
             self.holding.follow(key, departures);
@@ -164,8 +163,8 @@ impl BackendFlush {
         }
         let now = mover.tier.now().mono;
         // A forgotten user would get any backend that comes up.
-        let heeds_records = self.ticket.rules() == MoveRules::Homing;
-        let kept = (is_confirmed && heeds_records).then(|| closing.obstacle(backend, mover));
+        let needs_evidence = self.needs_evidence(backend, mover.tier);
+        let kept = (is_confirmed && needs_evidence).then(|| closing.obstacle(backend, mover));
         let kept = kept.flatten();
         if kept.is_some() || deadline <= now {
             match kept {
@@ -183,6 +182,8 @@ impl BackendFlush {
             self.begin_closing(closing.users, backend, mover);
         } else if !is_confirmed {
             self.closing = Some(closing);
+        } else if !needs_evidence {
+            self.forget(closing.users, backend, lines, mover);
         } else {
             match closing.last_check.advance(backend, mover.tier) {
                 None => self.closing = Some(closing),

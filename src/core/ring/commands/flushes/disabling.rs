@@ -6,11 +6,10 @@ use std::time::Duration;
 
 use super::{BackendFlush, FlushCommand, Flushes};
 use crate::backends::{Backend, disabling};
-use crate::evidence::MoveRules;
 use crate::records::RecordKind;
 use crate::ring::commands::mover::Mover;
 use crate::ring::driver::{Table, Ticket};
-use crate::ring::evidence::{self, Serving};
+use crate::ring::evidence::Serving;
 use crate::ring::tier::TierState;
 use crate::ring::timers::Timer;
 use homing_wire::identity::BackendId;
@@ -83,8 +82,7 @@ impl BackendFlush {
         if !has_users {
             (mover.records).lift(RecordKind::Disabling, &disabling::key(backend), tier);
         } else if self.disables(backend, tier)
-            && self.ticket.rules() == MoveRules::Homing
-            && evidence::is_required(backend, tier)
+            && self.needs_evidence(backend, tier)
             && let Some(record) = tier.backends().find(backend).map(Backend::disabling_record)
         {
             // Without room the users are served there, which opens no mailbox twice.

@@ -10,6 +10,7 @@ use super::{BackendFlush, FlushPause};
 use crate::evidence::{HeldUsers, MoveRules, Obstacle};
 use crate::ring::commands::mover::{Mover, ROOM_PAUSE};
 use crate::ring::driver::{Asker, BackendConnections, CommandError, Table};
+use crate::ring::evidence;
 use crate::ring::moves::departures::Departures;
 use crate::ring::tier::{TierState, takes_users};
 use crate::ring::timers::Timer;
@@ -116,6 +117,11 @@ fn must_be_empty(backend: BackendId, tier: &TierState) -> bool {
 }
 
 impl BackendFlush {
+    /// Whether this flush lets users leave a backend only on evidence.
+    pub(super) fn needs_evidence(&self, backend: BackendId, tier: &TierState) -> bool {
+        evidence::is_required_by(self.ticket.rules(), backend, tier)
+    }
+
     /// Why a backend that must be empty keeps getting new users, and since when this proxy knows that.
     pub(super) fn obstacle_of_new_users<T: Table>(
         &self,

@@ -6,7 +6,7 @@
 use super::Flushes;
 use crate::Mono;
 use crate::ring::commands::evacuations::REPEAT_INTERVAL;
-use crate::ring::evidence::{self, Serving};
+use crate::ring::evidence::Serving;
 use crate::ring::moves::departures::{VALID_FOR, question};
 use crate::ring::tier::TierState;
 use homing_wire::identity::BackendId;
@@ -31,7 +31,6 @@ impl LastCheck {
     pub fn advance(&mut self, backend: BackendId, tier: &TierState) -> Option<bool> {
         let now = tier.now().mono;
         match *self {
-            _ if !evidence::is_required(backend, tier) => return Some(true),
             LastCheck::Passed(until) if now < until => return Some(true),
             LastCheck::Failed(retry) => return (retry <= now).then_some(false),
             LastCheck::Asked(number) if tier.questions.may_leave.subject(number).is_some() => {}

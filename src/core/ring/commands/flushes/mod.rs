@@ -626,7 +626,9 @@ impl BackendFlush {
                 self.findings.is_occupied = true;
                 self.moved += 1;
                 mover.start(key, backend, to, self.limit(mover), self.ticket.rules());
-                self.holding.follow(key, mover.moves.departures());
+                if self.needs_evidence(backend, mover.tier) {
+                    self.holding.follow(key, mover.moves.departures());
+                }
             }
             None => {
                 self.moved += 1;
