@@ -11,8 +11,8 @@ use homing_wire::identity::BackendId;
 
 /// The view of the ring is up to a second old, and a new leader may follow a proxy that is just stopping.
 const SETTLED_AFTER: u64 = 3 * Mono::SECOND;
-/// Longer than a lost proxy's lease is awaited. A proxy in a crash loop must not stop a slow start.
-const MAX_DEFERRAL: u64 = 35 * Mono::SECOND;
+/// Longer than a rolling restart of the proxies. A proxy in a crash loop must not stop a slow start.
+const MAX_DEFERRAL: u64 = 300 * Mono::SECOND;
 
 /// The state of a backend: its mark, together with what the ring says of it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -246,9 +246,13 @@ fn a_step_of_a_slow_start_waits_for_a_settled_ring_but_not_for_ever() {
         world.run(SOON + 20);
         assert_eq!((world.weight(1), world.down(0)), (20, vec![]));
         world.is_unsettled = !settles;
-        world.run(if settles { 5 } else { 30 });
+        if !settles {
+            world.run(240);
+            assert_eq!(world.weight(1), 20);
+        }
+        world.run(if settles { 5 } else { 60 });
         assert!(world.weight(1) > 20);
-        world.run(120);
+        world.run(if settles { 120 } else { 1200 });
         assert_eq!(world.weight(1), 100);
     }
 }
