@@ -5,8 +5,8 @@
 #   HOMING_TOO_OLD    the program of the release before it, built already. Today's program must refuse it
 #
 # First tests/lab/beside/: one ring of both and a Dovecot director, upgrades in both directions, and the refusals. Then
-# an upgrade of the package on fresh Debians under a real systemd. Needs root; takes a quarter of an hour, most of it
-# for building.
+# an upgrade of the package on fresh Debians under a real systemd, and the changelog's checklist at the release's
+# production example. Needs root; takes twenty minutes, most of it for building.
 set -eu
 
 cd "$(dirname "$0")/../.."
@@ -49,4 +49,5 @@ strip -o "$place/loadgen" target/debug/loadgen
 before=$(HOMING=$place/homing sh "$place/source/dist/package.sh" deb "$place/packages")
 today=$(HOMING=$place/homing-today sh dist/package.sh deb "$place/packages-today")
 HOMING_PROFILE=debug HOMING_RELEASED=$before sh tests/lab/packages/run.sh "$today"
+HOMING_RELEASED=$before HOMING_RELEASED_SOURCE=$place/source sh tests/lab/packages/run.sh "$today" checklist
 say "ok"

@@ -37,6 +37,7 @@ class Site:
         self.backends = [Backend(address, pid) for address, pid in init_pids.items() if address.startswith("10.2.")]
         self.mta = Host(MTA, init_pids[MTA])
         self.balancer = Host("10.4.0.2", init_pids["10.4.0.2"])
+        self.monitor = Host("10.5.0.2", init_pids["10.5.0.2"])
         self.admin = self.proxies[0]
         self.journal = Journal()
         self.tls = ssl.create_default_context(cafile=self.admin.path("/tmp/ca.pem"))
@@ -53,9 +54,7 @@ class Site:
         for backend in self.backends:
             self._prepare_backend(backend)
         controllers.serve(self.backends, self.journal)
-        for proxy in self.proxies:
-            self._prepare_proxy(proxy)
-        self._age_proxies()
+        self.prepare_proxies()
         wait_until("the tier is sound", self.is_sound)
         self.place_users()
         # HAProxy takes two checks, 2 s apart, to use a proxy again.
@@ -87,12 +86,20 @@ class Site:
             systemctl daemon-reload
             systemctl start dovecot""")
 
-    def _prepare_proxy(self, proxy: Proxy) -> None:
+    def prepare_proxies(self) -> None:
+        for proxy in self.proxies:
+            self.install_fence_command(proxy)
+            self._arm_storage_check(proxy)
+        self._age_proxies()
+
+    def install_fence_command(self, proxy: Proxy) -> None:
         proxy.write("/usr/sbin/fence_ipmilan", controllers.AGENT, 0o755)
         proxy.write("/usr/local/sbin/fence-backend", block("docs/guides/nfs.md", "bash", "fence_ipmilan"), 0o755)
         for host in (11, 12):
             proxy.write(f"/etc/homing/fence/10.2.0.{host}", f"ip=10.9.0.{host}\n", 0o644)
         proxy.edit(CONFIG, "[[", block("docs/guides/nfs.md", "toml", "health_fence_command") + "[[")
+
+    def _arm_storage_check(self, proxy: Proxy) -> None:
         proxy.edit(CONFIG, "failover = false\n", "")
         own_ca = f'tls_ca = "{CHECK_CA}"\ntls_name = "backend.example.org"\n'
         proxy.edit(CONFIG, 'name = "storage"\n', f'name = "storage"\n{own_ca}')

@@ -9,6 +9,7 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 
+import checklist
 import webmail
 from events import EVENTS as SITE_EVENTS
 from judge import Event, Seen
@@ -16,12 +17,12 @@ from parts.mail_clients import CLIENT_ERRORS
 from parts.waiting import Failure, expect
 from production import Site
 
-LOGS = Path(__file__).resolve().parents[3] / "target/ordinary-days"
+TARGET = Path(__file__).resolve().parents[3] / "target"
 EVENTS = [*webmail.ORDINARY, *SITE_EVENTS, *webmail.OUTAGES]
 FAILURES = (Failure, subprocess.SubprocessError, *CLIENT_ERRORS)
 
 
-def live_through(site: Site, event: Event) -> bool:
+def live_through(site: Site, event: Event, logs: Path) -> bool:
     """Prints the event's result, and returns whether it has passed."""
     backend = site.backends[event.backend]
     began = time.monotonic()
@@ -39,7 +40,7 @@ def live_through(site: Site, event: Event) -> bool:
     site.note_panics()
     observations = site.journal.take()
     lines = (f"{seen.clock} {seen.kind.name} {seen.subject}: {seen.detail}\n" for seen in observations)
-    (LOGS / f"{event.name}.log").write_text("".join(lines))
+    (logs / f"{event.name}.log").write_text("".join(lines))
     faults = event.faults(observations, backend.address, site.residents(backend))
     counts = collections.Counter(seen.kind.value for seen in observations)
     summary = ", ".join(f"{count} {what}" for what, count in counts.items()) or "unnoticed"
@@ -49,43 +50,47 @@ def live_through(site: Site, event: Event) -> bool:
     return not faults
 
 
-def live(site: Site, events: list[Event]) -> None:
+def live(site: Site, events: list[Event], logs: Path) -> None:
     site.open()
     failed = []
     for event in events:
-        if not live_through(site, event):
+        if not live_through(site, event, logs):
             failed.append(event.name)
             site.repair()
             site.place_users()
             site.wait_until_served()
             site.journal.take()
     if failed:
-        sys.exit(f"FAILED: {' '.join(failed)}. The logs are in {LOGS}")
+        sys.exit(f"FAILED: {' '.join(failed)}. The logs are in {logs}")
     print(f"{len(events)} events have passed, with {len(site.sender.accepted)} mails")
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--events", type=str.split, default=[], help="their names; all by default")
+    parser.add_argument("--checklist", action="store_true", help="the site has the last release, and is upgraded")
     parser.add_argument("--mail", type=Path, help="the backends' shared directory")
     parser.add_argument("hosts", nargs="*", metavar="PID ADDRESS", help="without hosts only the names are checked")
     options = parser.parse_args()
-    names = [event.name for event in EVENTS]
+    kind_of_site, events, logs = Site, EVENTS, TARGET / "ordinary-days"
+    if options.checklist:
+        kind_of_site, events, logs = checklist.ReleasedSite, checklist.EVENTS, TARGET / "checklist"
+    names = [event.name for event in events]
     if unknown := [name for name in options.events if name not in names]:
         sys.exit(f"there is no event {unknown[0]}: name some of {' '.join(names)}")
     if not options.hosts:
         return
-    site = Site(dict(zip(options.hosts[1::2], options.hosts[::2], strict=True)), options.mail)
-    LOGS.mkdir(parents=True, exist_ok=True)
-    for old in LOGS.glob("*.log"):
+    site = kind_of_site(dict(zip(options.hosts[1::2], options.hosts[::2], strict=True)), options.mail)
+    logs.mkdir(parents=True, exist_ok=True)
+    for old in logs.glob("*.log"):
         old.unlink()
     try:
-        live(site, [event for event in EVENTS if event.name in (options.events or names)])
+        live(site, [event for event in events if event.name in (options.events or names)], logs)
     except FAILURES as failure:
-        sys.exit(f"FAILED: the site cannot go on: {failure}. The logs are in {LOGS}")
+        sys.exit(f"FAILED: the site cannot go on: {failure}. The logs are in {logs}")
     finally:
         for host in (*site.proxies, *site.backends, site.mta, site.balancer):
-            (LOGS / f"{host.address}.log").write_text(host.log())
+            (logs / f"{host.address}.log").write_text(host.log())
 
 
 if __name__ == "__main__":

@@ -3,12 +3,13 @@
 # beside a real Dovecot, used, upgraded, removed and purged. Beside these, the pages of docs/start on a whole site.
 # Needs root and debootstrap.
 #
-#   tests/lab/packages/run.sh PACKAGE.deb [bookworm|trixie|start|tuning|untidy|walk|days|guide|ansible]
+#   tests/lab/packages/run.sh PACKAGE.deb [bookworm|trixie|start|tuning|untidy|walk|days|guide|ansible|checklist]
 #
 #   EVENTS            for `days`, which runs only when it is named: some of the events of tests/lab/days
 #   STAGES            for `guide`, likewise: the stages of tests/lab/guide that lose a backend. `walk` is the first one
 #   HOMING_PROFILE    `debug` if the package has the programs of the tests
 #   HOMING_RELEASED   the last release's package: upgraded from under load, with its sockets in another directory
+#   HOMING_RELEASED_SOURCE  for `checklist`: that release's source, whose pages build the site
 #
 # Each systemd runs in a control group and in namespaces of its own: processes, mounts, network with a loopback interface
 # alone. All of it ends with its first process, and nothing is written but below a directory in /tmp and the cache of
@@ -22,6 +23,8 @@ shift
 cache=/var/cache/homing
 mirror=${HOMING_DEBIAN_MIRROR:-http://deb.debian.org/debian}
 here=$(cd "$(dirname "$0")" && pwd)
+# The directory whose docs the tests follow.
+manual=$here/../../..
 # Seconds; everything that is waited for.
 PATIENCE=90
 
@@ -530,6 +533,10 @@ upgrade_it() {
     is_sandboxed
 }
 
+runs_installed_program() {
+    cmp -s "/proc/$init_pid/root/proc/$(in_it systemctl show -P MainPID homing)/exe" "$inside/usr/bin/homing"
+}
+
 upgrade_released() {
     cp "$HOMING_RELEASED" "$inside/root/released.deb"
     must in_it dpkg -i /root/released.deb > "$work/dpkg" 2>&1
@@ -541,11 +548,15 @@ upgrade_released() {
     must in_it systemctl start dovecot homing
     wait_for "login of alice" login alice
     cp "$package" "$inside/root/homing.deb"
-    begin_load alice
-    must in_it dpkg -i /root/homing.deb < /dev/null > "$work/dpkg" 2>&1
-    sleep 2
-    end_load "the upgrade of a released package"
-    wait_logged homing "has taken over"
+    must in_it sh -c 'dpkg-deb -x /root/homing.deb /root/today && /root/today/usr/bin/homing check --upgrade' > "$work/check"
+    for name in homing released homing; do
+        begin_load alice
+        must in_it dpkg -i "/root/$name.deb" < /dev/null > "$work/dpkg" 2>&1
+        sleep 2
+        end_load "the change to $(in_it homing --version)"
+        wait_for "a takeover" runs_installed_program
+        [ "$(backends_of alice | sort -u | wc -l)" = 1 ] || fail "alice has changed her backend with $name.deb"
+    done
     # systemd keeps its sockets and connections, wherever they are, also at the first restart.
     begin_load
     must in_it systemctl restart homing
@@ -638,7 +649,7 @@ serves_after_restart() {
     in_it systemctl daemon-reload
     must in_it systemctl restart homing
     wait_for "login after a restart" login alice
-    must cmp "/proc/$init_pid/root/proc/$(in_it systemctl show -P MainPID homing)/exe" "$inside/usr/bin/homing"
+    must runs_installed_program
 }
 
 # Sessions at the proxy of a released package, with and without TLS, go on in the new program.
@@ -661,7 +672,7 @@ upgrade_released_proxy() {
 page() {
     name=$1
     shift
-    sed "$@" "$here/../../../docs/$name"
+    sed "$@" "$manual/docs/$name"
 }
 
 # The first block of a kind in a section: block PAGE HEADING KIND.
@@ -671,12 +682,12 @@ block() {
         inside && $1 == "```" { exit }
         inside
         here && $1 == fence { inside = 1 }
-    ' "$here/../../../docs/$1"
+    ' "$manual/docs/$1"
 }
 
 # The commands of systemd in the sentences of a section: steps PAGE HEADING.
 steps() {
-    awk -v heading="## $2" '/^## / { here = $0 == heading } here' "$here/../../../docs/$1" |
+    awk -v heading="## $2" '/^## / { here = $0 == heading } here' "$manual/docs/$1" |
         grep -o '`systemctl [^`]*`' | tr -d '`'
 }
 
@@ -690,6 +701,8 @@ steps() {
 . "$here/tuning.sh"
 # shellcheck source=tests/lab/packages/days.sh
 . "$here/days.sh"
+# shellcheck source=tests/lab/packages/checklist.sh
+. "$here/checklist.sh"
 # shellcheck source=tests/lab/packages/untidy.sh
 . "$here/untidy.sh"
 
@@ -763,14 +776,15 @@ for release in $releases; do
     untidy) test_untidy ;;
     ansible) test_ansible ;;
     days) test_days ;;
+    checklist) test_checklist ;;
     walk | guide) test_guide "$release" ;;
     *) test_release "$release" ;;
     esac &
     running="$running $!"
 done
 tests=$running
-# The ordinary days, the whole guide and the play test the program, in whatever package.
-if [ "$releases" = days ] || [ "$releases" = guide ] || [ "$releases" = ansible ]; then
+# The ordinary days, the whole guide, the play and the checklist test the program, in whatever package.
+if [ "$releases" = days ] || [ "$releases" = guide ] || [ "$releases" = ansible ] || [ "$releases" = checklist ]; then
     wait $tests
     running=
     exit

@@ -30,12 +30,12 @@ marked_blocks() {
         /^```/ { inside = !inside; line = 0; next }
         inside && ++line == 1 { is_marked = /^#.* on /; count += is_marked }
         inside && is_marked && count == wanted
-        END { if (!wanted) print count }' "$here/../../../$page"
+        END { if (!wanted) print count }' "$manual/$page"
 }
 
 close_page() {
     [ "$(marked_blocks)" = "$blocks" ] || fail "$page has more blocks than the $blocks that were taken"
-    [ "$(grep -c '^```text' "$here/../../../$page")" = "$outputs" ] || fail "$page shows output that was not compared"
+    [ "$(grep -c '^```text' "$manual/$page")" = "$outputs" ] || fail "$page shows output that was not compared"
 }
 
 # next_block WORD: the next block, which must have this word, into $work/block.
@@ -86,7 +86,7 @@ masked() {
 # Sets the page's next output aside, in $work/shown.
 next_output() {
     outputs=$((outputs + 1))
-    awk -v wanted="$outputs" '/^```/ { inside = /text/ && ++count == wanted; next } inside' "$here/../../../$page" |
+    awk -v wanted="$outputs" '/^```/ { inside = /text/ && ++count == wanted; next } inside' "$manual/$page" |
         masked > "$work/shown"
 }
 
@@ -128,7 +128,7 @@ take_until_as_shown() {
 
 # The production example links to the settings for Postfix, which are the first in the guide on delivery.
 add_delivery_settings() {
-    must grep -qF '](../guides/delivery.md)' "$here/../../../$page"
+    must grep -qF '](../guides/delivery.md)' "$manual/$page"
     {
         echo '# add to main.cf'
         page guides/delivery.md -e '1,/^```postfix/d' -e '/^```/,$d'
@@ -139,7 +139,7 @@ add_delivery_settings() {
 add_checks() {
     first=$1
     shift
-    must grep -qF '](../guides/health-checks.md#the-storage-check)' "$here/../../../$page"
+    must grep -qF '](../guides/health-checks.md#the-storage-check)' "$manual/$page"
     for machine in "$@"; do
         block guides/health-checks.md "The storage check" toml |
             awk -v first="$first" '/^\[\[/ { table++ } table >= first' >> "/proc/$machine/root/etc/homing/homing.toml"
@@ -150,7 +150,7 @@ add_checks() {
 opens_dashboard() {
     machine=$1 token=$2
     shift 2
-    url=$(grep -oE 'https?://[0-9.:]+/' "$here/../../../$page")
+    url=$(grep -oE 'https?://[0-9.:]+/' "$manual/$page")
     on "$machine" in_it curl -fsS -m 60 "$@" "$url" | grep 'Can everybody log in' > /dev/null &&
         on "$machine" in_it curl -fsS -m 60 "$@" -o /dev/null -H "Authorization: Bearer $token" "${url}api/v1/verdict"
 }
@@ -352,7 +352,7 @@ forget_site() {
 
 # The page's table of files, from the admin host.
 copy_files() {
-    sed -n 's/^| `\([^`]*\)` | \([^|]*\) | `\(\/[^`]*\)` |$/\1:\2:\3/p' "$here/../../../$page" > "$work/copies"
+    sed -n 's/^| `\([^`]*\)` | \([^|]*\) | `\(\/[^`]*\)` |$/\1:\2:\3/p' "$manual/$page" > "$work/copies"
     while IFS=: read -r names to path; do
         machines=$(hosts_of "$to")
         for machine in $machines; do
@@ -386,6 +386,11 @@ build_production() {
     take "ssl = required" ssl_cert ssl_server_cert_file "restart dovecot"
     take "userdb {" "userdb health" health-user health-password proxies
     add_checks 2 "$proxy1" "$proxy2" "$proxy3"
+    start_production
+}
+
+# Its steps from the firewall on.
+start_production() {
     take "table inet" "check --security" "listen imap" "restart haproxy"
     cp "/proc/$proxy1/root/usr/share/homing/homing-alerts.yml" "/proc/$monitor/root/etc/prometheus/"
     wait_for "three proxies that serve" all_serve

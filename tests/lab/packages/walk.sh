@@ -50,8 +50,8 @@ visit() {
 
 # All backends that have seen a user: in the log by its logins, on disk by its mail.
 backends_of() {
-    in_it journalctl -b -o cat -u dovecot-backends | sed -n "s/.*Login: user=<$1>.* lip=\([0-9.]*\),.*/\1/p"
-    in_it sh -c "ls -d /srv/mail/*/$1" | cut -d/ -f4
+    in_it journalctl -b -o cat -u dovecot-backends | sed -n "s/.*\(Login\|Logged in\): user=<$1>.* lip=\([0-9.]*\),.*/\2/p"
+    in_it sh -c "ls -d /srv/mail/*/$1 2> /dev/null" | cut -d/ -f4
 }
 
 # Dora is where she was, and nothing is on the proxy itself.
