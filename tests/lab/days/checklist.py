@@ -38,7 +38,8 @@ def lists_three(proxy: Proxy) -> bool:
 
 
 def load_alert_rules(site: Site) -> None:
-    site.monitor.write(f"/etc/prometheus/{ALERT_RULES}", site.admin.path(f"/usr/share/homing/{ALERT_RULES}").read_text())
+    rules = site.admin.path(f"/usr/share/homing/{ALERT_RULES}").read_text()
+    site.monitor.write(f"/etc/prometheus/{ALERT_RULES}", rules)
     site.monitor.run(f"promtool check rules /etc/prometheus/{ALERT_RULES}; systemctl kill --signal=HUP prometheus")
 
 
