@@ -10,7 +10,8 @@ use homing::core::homes::{HomeVerdict, LocalHomes};
 use homing::core::registry::EndSessions;
 use homing::core::ring::{
     BackendConnections, Clientele, ConnId, GivenUpConnection, Input, Kick, Limits, LocalProxy,
-    LocalTask, MAX_REQUESTS, Now, OpenConnections, Output, Request, Ring, Table, Ticket, Tls, UserListing,
+    LocalTask, MAX_REQUESTS, Now, OpenConnections, Output, Request, Ring, Table, Ticket, Tls,
+    UserListing,
 };
 use homing::core::snapshot::Snapshot;
 use homing::core::snapshot_builder::{Config, Seed, SnapshotBuilder};
