@@ -73,12 +73,15 @@ fn move_beside_stopped_process(case: Case) {
     // Without anvil `who` gets no answer.
     tier.backends[new].signal_service("anvil", libc::SIGSTOP);
     let (status, _, said) = move_from("ann", new);
-    assert!(status == 75 && said.contains("overrule"), "{said}");
-    // The director's own command goes by timeouts.
-    let (said, status) = tier.order_director(&["move", "ann", &targets[new]]);
     tier.backends[new].signal_service("anvil", libc::SIGCONT);
+    assert!(status == 75 && said.contains("overrule"), "{said}");
+    wait_until("ann can move", PATIENCE, || move_from("ann", new).0 == 0);
+
+    // The director's own command goes by timeouts.
+    let last = number(&tier.visit(&mut client, "imap", "ann"));
+    tier.backends[last].signal_service("anvil", libc::SIGSTOP);
+    let (said, status) = tier.order_director(&["move", "ann", &targets[last]]);
+    tier.backends[last].signal_service("anvil", libc::SIGCONT);
     assert_eq!(status, Some(0), "{said}");
-    assert_ne!(number(&tier.visit(&mut client, "imap", "ann")), new);
-    let of_bob = number(&tier.visit(&mut client, "imap", "bob"));
-    wait_until("bob can move", PATIENCE, || move_from("bob", of_bob).0 == 0);
+    assert_ne!(number(&tier.visit(&mut client, "imap", "ann")), last);
 }

@@ -554,6 +554,7 @@ upgrade_released() {
         must in_it dpkg -i "/root/$name.deb" < /dev/null > "$work/dpkg" 2>&1
         sleep 2
         end_load "the change to $(in_it homing --version)"
+        wait_logged homing "has taken over"
         wait_for "a takeover" runs_installed_program
         [ "$(backends_of alice | sort -u | wc -l)" = 1 ] || fail "alice has changed her backend with $name.deb"
     done
