@@ -42,7 +42,7 @@ pub struct Session {
     at: usize,
     /// The client has said which protocol it speaks.
     greeted: bool,
-    /// Its greeting was not that of `homing`.
+    /// The client's greeting was not that of the `homing` command.
     is_foreign: bool,
     /// The greeting has asked for the features, and they are not sent yet.
     wants_features: bool,

@@ -52,8 +52,8 @@ pub enum Doubt {
 pub(crate) enum MoveRules {
     /// A connection that was given up counts as open.
     Homing,
-    /// It counts as closed, and so does any connection to a backend that is down: the scripts of Dovecot's director know
-    /// no `overrule`.
+    /// A connection that was given up counts as closed, and so does any connection to a backend that is down: the
+    /// scripts of Dovecot's director know no `overrule`.
     Director,
 }
 

@@ -33,7 +33,7 @@ impl UserProcesses {
         })
     }
 
-    /// Those of these kicked processes that still run, if the user has logged in again beside them.
+    /// The kicked processes in `self` that `listed` still has. `None` unless `listed` also has a new process of the user.
     pub(crate) fn beside_new_session(&self, listed: &UserProcesses) -> Option<UserProcesses> {
         let pids = &self.pids & &listed.pids;
         let user = self.user.clone();

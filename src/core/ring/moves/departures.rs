@@ -433,13 +433,15 @@ impl Departure {
     ) -> Option<Verdict> {
         let can_kick = proxy.can_kick_at(self.from);
         let closed_since = self.closed_since.take();
-        let kept = evidence.obstacle(key.hash, self.from, now);
-        let kept = kept.filter(|_| self.rules == MoveRules::Homing);
+        let recorded = || match self.rules {
+            MoveRules::Homing => evidence.obstacle(key.hash, self.from, now),
+            MoveRules::Director => None,
+        };
         let obstacle = match finding {
             Finding::Open => return None,
             Finding::Overdue(obstacle) if self.is_closing && can_kick => obstacle,
             Finding::Overdue(obstacle) => return Some(Verdict::Stays(obstacle)),
-            Finding::Free => match kept {
+            Finding::Free => match recorded() {
                 Some((obstacle, since)) if !can_kick => {
                     let until = self.deadline.min(since + patience);
                     return (!may_pass(&obstacle, until, now)).then_some(Verdict::Stays(obstacle));
