@@ -63,7 +63,7 @@ MAILS ?= 10000
 ROUNDS ?= 10
 NICE ?= 0
 
-.PHONY: all help demo unit test test-interop test-driver test-optimised lint lint-release doc lint-scripts deny test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-oldest-rust test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-ordinary-days test-director-guide test-ansible test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-threads bench-day bench-loadgen bench-certificates bench-sessions bench-scale bench-long-link bench-recovery bench-migration screenshots site pgo deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check periodic-check
+.PHONY: all help demo unit test test-interop test-driver test-optimised lint lint-release doc lint-scripts deny test-all test-epoll test-properties fuzz sim sim-digests sim-size chaos test-deliveries test-migration test-migration-sites test-migration-load test-upgrades test-user-map test-brute-force test-parsers test-newcomer test-oldest-rust test-released test-newest test-other-servers test-imaptest test-thunderbird test-nfs test-ordinary-days test-director-guide test-ansible test-kubernetes test-platforms bench bench-counts bench-proxy bench-storm bench-threads bench-day bench-loadgen bench-certificates bench-sessions bench-scale bench-long-link bench-recovery bench-migration screenshots site pgo optimised deb rpm oci package-test image-test install-test reproducible advisories release release-test release-check periodic-check
 
 ## Every day
 
@@ -114,8 +114,7 @@ test-driver: ## the relay's tests again, by epoll
 	tests/without_io_uring.py $(NEXTEST) -E '($(BY_DRIVER)) - ($(WAITING))'
 
 # Some of them: make test-optimised ONLY='fatal_alerts|orderly_close'
-test-optimised: ## some tests of whole processes, with the optimised build
-	$(PACKAGE_BUILD)
+test-optimised: optimised ## some tests of whole processes, with the optimised build
 	$(NEXTEST) --config "$(RELEASE_RUNNER)" -E '($(OPTIMISED)) & test(/$(or $(ONLY),.)/) - ($(WAITING))'
 
 # Some sites: make package-test ONLY="bookworm start"
@@ -354,9 +353,8 @@ bench-recovery: ## failovers, lost proxies, joins, upgrades and drains with five
 	python3 benches/recovery.py $(if $(ONLY),--only "$(ONLY)") $(if $(RECORD),--record) \
 	    $(if $(BESIDE),--beside "$(BESIDE)")
 
-bench-migration: ## the length of a migration's suspension, beside dsync's own second pass
+bench-migration: optimised ## the length of a migration's suspension, beside dsync's own second pass
 	sh tests/setup.sh
-	$(PACKAGE_BUILD)
 	HOMING_ROUNDS=20 $(CARGO) --config "$(RELEASE_RUNNER)" test --workspace --features interop --test integration -- \
 	    --nocapture homes::migration::suspension
 
@@ -375,6 +373,9 @@ pgo: ## records the profile by which packages are optimised, in dist/pgo: twenty
 	$(LOAD_BUILD)
 	CARGO="$(CARGO)" python3 benches/pgo.py
 
+optimised: ## the programs of the packages, in target/dist
+	$(PACKAGE_BUILD)
+
 # On amd64 for arm64, in target/packages too: make deb ARCH=arm64. That needs root, and micromamba for its Rust.
 deb: ## the Debian package, in target/packages; needs Python and debhelper
 rpm: ## the RPM package, in target/packages; needs Python and rpm
@@ -388,8 +389,7 @@ oci: ## the container image; needs podman, buildah or docker
 	        --build-arg HOMING_COMMIT="$$(git rev-parse HEAD | cut -c 1-8)" .; \
 	done; echo 'make oci: podman, buildah or docker is needed' >&2; exit 1
 
-image-test: ## the container image, built and started without an engine; as root
-	$(PACKAGE_BUILD)
+image-test: optimised ## the container image, built and started without an engine; as root
 	sh tests/setup.sh
 	sh tests/lab/packages/oci.sh
 
@@ -421,7 +421,7 @@ release-test: ## make release with base images that are made here, and a check o
 	$(MAKE) deb rpm
 	PATH="/var/cache/homing/kubernetes/conda/bin:$$PATH" sh tests/lab/packages/oci.sh release
 
-release-check: ## all that must pass before a release: one to two hours; as root
+release-check: ## all that must pass before a release: an hour; as root
 	CARGO="$(CARGO)" python3 tests/lab/release_check.py gate $(ONLY)
 
 # Some parts: make periodic-check ONLY="nfs kubernetes". Only the table: make periodic-check ONLY=status

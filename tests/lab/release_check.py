@@ -32,6 +32,9 @@ GATE_FILES = Path("target/release-check")
 DEB = GATE_FILES / "homing_gate.deb"
 LOG_TAIL = 60
 
+# The optimised build takes a quarter of an hour, so it begins with what CI leaves of the CPUs. `optimised` then shows
+# any failure of it.
+EARLY_BUILD = "nice -n 19 make optimised"
 # These parts of the gate keep the CPUs busy, so one runs at a time.
 ALONE = {
     "advisories": "make advisories",
@@ -150,9 +153,11 @@ def run_group(labs: dict[str, str]) -> dict[str, Result]:
 
 def gate() -> None:
     commit, began = current_commit(), time.monotonic()
-    results = {name: run(name, command) for name, command in ALONE.items()}
+    # Before CI, which would take a missing `target` for its own and move it away at its end.
     shutil.rmtree(GATE_FILES, ignore_errors=True)
     GATE_FILES.mkdir(parents=True)
+    with subprocess.Popen(shlex.split(EARLY_BUILD), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL):
+        results = {name: run(name, command) for name, command in ALONE.items()}
     # After a failure the package may be that of other code. The labs that need it then fail.
     if results["optimised"].outcome == PASSED:
         [package] = Path("target/packages").glob(f"homing_*_{architecture()}.deb")
