@@ -421,7 +421,7 @@ release-test: ## make release with base images that are made here, and a check o
 	$(MAKE) deb rpm
 	PATH="/var/cache/homing/kubernetes/conda/bin:$$PATH" sh tests/lab/packages/oci.sh release
 
-release-check: ## all that must pass before a release: an hour; as root
+release-check: ## all that must pass before a release: about an hour; as root
 	CARGO="$(CARGO)" python3 tests/lab/release_check.py gate $(ONLY)
 
 # Some parts: make periodic-check ONLY="nfs kubernetes". Only the table: make periodic-check ONLY=status
