@@ -265,6 +265,26 @@ pub fn assert_serving(world: &mut World, proxies: &[usize], seconds: u64) {
     assert_eq!(world.violation, None);
 }
 
+/// Each proxy connects again after its first lease, and may have reported that it is ready.
+#[test]
+fn a_ring_that_forms_places_new_users_right_after_its_first_lease() {
+    let options = Options {
+        fencing: true,
+        ..calm_options(2)
+    };
+    let mut world = World::of(options, (Rng::new(1), Rng::new(2)), None, false);
+    while !world.may_relay(0) && !world.may_relay(1) {
+        assert!(world.now < 60 * SECOND, "no lease");
+        world.run_until(world.now + 10 * MS);
+    }
+    world.run_until(world.now + 200 * MS);
+    for n in 0..2 {
+        let (before, user) = (world.stats.answered, world.new_user());
+        world.login(n, 0, user);
+        assert_eq!(world.stats.answered, before + 1, "[{n}]");
+    }
+}
+
 #[test]
 fn survivors_keep_their_leases_and_place_new_users() {
     for (proxies, dead) in [(3, &[2][..]), (5, &[3, 4])] {

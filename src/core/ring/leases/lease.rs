@@ -17,7 +17,7 @@ use super::terms::{
     LEASE, MARGIN, RETRANSMIT, count_listed, fingerprint, is_majority, predecessor_fingerprint,
 };
 use crate::Mono;
-use crate::ring::driver::{CommandError, Event, Level, Notice};
+use crate::ring::driver::{CommandError, Event, Notice};
 use crate::ring::mesh::{Mesh, PeerConnection};
 use crate::ring::tier::questions::OpenQuestions;
 use homing_wire::ring::{Attendance, Fingerprint, MemberId, Remark, RollFlags};
@@ -391,11 +391,7 @@ impl Leases {
             let was_told_less = |peer: &PeerConnection| {
                 peer.is_dialler() && peer.is_joining() && peer.exchange().has_our_backends
             };
-            mesh.close_where(
-                was_told_less,
-                "Lease granted, connecting again",
-                Level::Debug,
-            );
+            mesh.reconnect_where(was_told_less, "Lease granted, connecting again");
         }
     }
 

@@ -44,6 +44,17 @@ impl Mesh {
         }
     }
 
+    /// Closes working connections that need a new handshake. Their proxies may be dialled again without a pause, since
+    /// new users wait meanwhile. So no peer may be able to cause this again and again.
+    pub fn reconnect_where(&mut self, wanted: impl Fn(&PeerConnection) -> bool, why: &str) {
+        for id in self.connections.ids(wanted) {
+            if let Some(member) = self.member_at(id).and_then(|who| self.members.get_mut(who)) {
+                member.last_dialled = None;
+            }
+            self.close(id, why, Level::Debug);
+        }
+    }
+
     /// The process ends. Every peer is told so, and no neighbour is looked for.
     pub fn leave(&mut self) {
         self.left = None;
