@@ -17,12 +17,16 @@ const AT_ONCE: Duration = Duration::from_secs(1);
 
 /// Two directors; the first stands still when the second has started, as one does that has much to do.
 fn joins_one_that_hangs(network: &Network) -> (Line, Line) {
-    let first = Line::start(site(network, 1, 2));
+    let begin = |host| {
+        let site = site(network, host, 2);
+        let command = site.command();
+        let line = Line::begin(site, command);
+        wait_until("it serves", || line.log().contains("ready: "));
+        line
+    };
+    let first = begin(1);
     first.signal(Signal::SIGSTOP);
-    let site = site(network, 2, 2);
-    let command = site.command();
-    let second = Line::begin(site, command);
-    wait_until("it serves", || second.log().contains("ready: "));
+    let second = begin(2);
     sleep(A_WHILE);
     assert!(!second.is_ready(), "a login would wait:\n{}", second.log());
     (first, second)
