@@ -167,9 +167,11 @@ fn a_dry_run_names_the_users_that_the_command_then_moves() {
     let users = Vec::from_iter((0..24).map(|number| format!("user{number}")));
     let mut sessions = Vec::from_iter(users.iter().map(|user| log_in(&tier, 1, user)));
     let homes = || Vec::from_iter(users.iter().map(|user| log_in(&tier, 2, user).1));
-    let (before, backend) = (homes(), tier.backend(0));
-    let count = before.iter().filter(|home| **home == 0).count();
-    assert!(count > 1, "{before:?}");
+    let before = homes();
+    // The shares depend on the backends' addresses, which differ from run to run.
+    let users_at = |backend: &usize| before.iter().filter(|home| *home == backend).count();
+    let fullest = (0..3).max_by_key(users_at).unwrap();
+    let (backend, count) = (tier.backend(fullest), users_at(&fullest));
     let dry_run = |words: &[&str]| tier.answer(0, &[words, &["--dry-run"]].concat());
     for command in ["drain", "disable"] {
         wait_until("the first proxy knows all users", || {
@@ -192,13 +194,13 @@ fn a_dry_run_names_the_users_that_the_command_then_moves() {
 
     tier.answer(0, &["backend", "disable", &backend]);
     for (client, home) in &mut sessions {
-        assert!(if *home == 0 {
+        assert!(if *home == fullest {
             client.is_cut_off()
         } else {
             client.ask("c NOOP").starts_with("c OK")
         });
     }
-    assert!(!homes().contains(&0));
+    assert!(!homes().contains(&fullest));
     tier.answer(0, &["backend", "enable", &backend]);
     assert!(
         dry_run(&["backend", "rebalance"]).contains(&format!("Dry run: {count} users would move"))
