@@ -9,6 +9,8 @@ import sys
 import time
 
 PATIENCE = 180
+# Three runs of Ansible's play take minutes beside other labs.
+LONGEST_HOLD = 900
 SESSIONS_OF_A_KIND = 10
 
 
@@ -23,7 +25,7 @@ def main():
     kinds = [imaplib.IMAP4, imaplib.IMAP4_SSL]
     sessions = [log_in(kind, f"user{number}") for kind in kinds for number in range(SESSIONS_OF_A_KIND)]
     print("logged in", flush=True)
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + LONGEST_HOLD
     while not pathlib.Path(sys.argv[1]).exists():
         assert time.monotonic() < deadline, "the upgrade has not ended"
         for session in sessions[::2]:
