@@ -28,25 +28,21 @@ PAGES = (":!*.md", ":!docs")
 PASSED, FAILED, UNCHECKED = "passed", "FAILED", "unchecked: the database cannot be fetched"
 
 GATE_FILES = Path("target/release-check")
-# A copy, since some labs build the package again while others install it. The manual's command needs such a name.
-DEB = GATE_FILES / "homing_gate.deb"
+# Copies, since the package is built again while labs install it. The manual's command needs such names.
+CI_DEB, OPTIMISED_DEB = GATE_FILES / "homing_ci.deb", GATE_FILES / "homing_optimised.deb"
 LOG_TAIL = 60
 
-# The optimised build takes a quarter of an hour, so it begins with what CI leaves of the CPUs. `optimised` then shows
-# any failure of it.
+# The optimised build begins with what CI leaves of the CPUs. `optimised` then shows any failure of it.
 EARLY_BUILD = "nice -n 19 make optimised"
-# These parts of the gate keep the CPUs busy, so one runs at a time.
-ALONE = {
-    "advisories": "make advisories",
-    "ci": ".ci/run",
-    "optimised": "make test-optimised deb",
-}
-# These mostly wait. The groups run side by side, and the parts of a group in their order.
-LABS = [
-    {"ordinary-days": f"make test-ordinary-days DEB={DEB}"},
-    {"director-guide": f"make test-director-guide DEB={DEB}", "ansible": f"make test-ansible DEB={DEB}"},
+# Labs mostly wait. The groups run side by side, and the parts of a group in their order. These begin after CI, while
+# the optimised program is linked, which takes one CPU for a quarter of an hour.
+EARLY_LABS = [
+    {"ordinary-days": f"make test-ordinary-days DEB={CI_DEB}"},
     {"released": "make test-released"},
-    {"packages": "make package-test", "release": "make release-test"},
+]
+OPTIMISED_LABS = [
+    {"director-guide": f"make test-director-guide DEB={OPTIMISED_DEB}"},
+    {"packages": "make package-test", "ansible": f"make test-ansible DEB={OPTIMISED_DEB}"},
 ]
 PERIODIC = {
     "doc": "make doc",
@@ -69,6 +65,7 @@ PERIODIC = {
     "chart": "make test-kubernetes ONLY='scale-proxies scale-backends typo "
     "rules list-backend fence reinstall released'",
     "platforms": "make test-platforms",
+    "release": "make release-test",
     "reproducible": "make reproducible",
     "install": "make install-test",
 }
@@ -151,20 +148,34 @@ def run_group(labs: dict[str, str]) -> dict[str, Result]:
     return results
 
 
+def build_package(name: str, command: str, copy: Path) -> dict[str, Result]:
+    """Runs a part that leaves a package. After a failure there is no copy, since the package may be of other code."""
+    result = run(name, command)
+    if result.outcome == PASSED:
+        [package] = Path("target/packages").glob(f"homing_*_{architecture()}.deb")
+        shutil.copy(package, copy)
+    return {name: result}
+
+
+def run_gate() -> dict[str, Result]:
+    results = {"advisories": run("advisories", "make advisories")}
+    early_build = subprocess.Popen(shlex.split(EARLY_BUILD), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    with early_build, ThreadPoolExecutor(len(EARLY_LABS) + len(OPTIMISED_LABS)) as pool:
+        results |= build_package("ci", ".ci/run", CI_DEB)
+        groups = [pool.submit(run_group, labs) for labs in EARLY_LABS]
+        results |= build_package("optimised", "make test-optimised deb", OPTIMISED_DEB)
+        groups += [pool.submit(run_group, labs) for labs in OPTIMISED_LABS]
+        for group in groups:
+            results |= group.result()
+    return results
+
+
 def gate() -> None:
     commit, began = current_commit(), time.monotonic()
     # Before CI, which would take a missing `target` for its own and move it away at its end.
     shutil.rmtree(GATE_FILES, ignore_errors=True)
     GATE_FILES.mkdir(parents=True)
-    with subprocess.Popen(shlex.split(EARLY_BUILD), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL):
-        results = {name: run(name, command) for name, command in ALONE.items()}
-    # After a failure the package may be that of other code. The labs that need it then fail.
-    if results["optimised"].outcome == PASSED:
-        [package] = Path("target/packages").glob(f"homing_*_{architecture()}.deb")
-        shutil.copy(package, DEB)
-    with ThreadPoolExecutor(len(LABS)) as pool:
-        for group in pool.map(run_group, LABS):
-            results |= group
+    results = run_gate()
     for name, (outcome, minutes) in results.items():
         print(f"{name:16}{minutes:3} min  {outcome}")
     print(f"{'all':16}{minutes_since(began):3} min")

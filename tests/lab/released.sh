@@ -48,6 +48,6 @@ strip -o "$place/homing-today" target/debug/homing
 strip -o "$place/loadgen" target/debug/loadgen
 before=$(HOMING=$place/homing sh "$place/source/dist/package.sh" deb "$place/packages")
 today=$(HOMING=$place/homing-today sh dist/package.sh deb "$place/packages-today")
-HOMING_PROFILE=debug HOMING_RELEASED=$before sh tests/lab/packages/run.sh "$today"
+HOMING_PROFILE=debug HOMING_RELEASED=$before sh tests/lab/packages/run.sh "$today" "bookworm trixie untidy"
 HOMING_RELEASED=$before HOMING_RELEASED_SOURCE=$place/source sh tests/lab/packages/run.sh "$today" checklist
 say "ok"
