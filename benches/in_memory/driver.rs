@@ -55,6 +55,8 @@ pub struct MemoryDriver {
     to_come: usize,
     logging_in: usize,
     greeted: usize,
+    /// Clients that have made a full handshake in place of a resumed one, as the first ones must.
+    not_resumed: usize,
     peers: Vec<Peer>,
     /// What peers have sent and the proxy has not read, by socket.
     unread: BTreeMap<u32, Vec<u8>>,
@@ -89,6 +91,7 @@ impl MemoryDriver {
             to_come: sessions,
             logging_in: 0,
             greeted: 0,
+            not_resumed: 0,
             peers: Vec::with_capacity(2 * sessions),
             unread: BTreeMap::new(),
             tls,
@@ -141,11 +144,10 @@ impl MemoryDriver {
                 self.logging_in -= 1;
                 self.peer(sock).role = Role::IdleClient;
                 let tls = self.secured.remove(&sock.0);
-                let is_full = tls.is_some_and(|tls| tls.has_missed_resumption());
-                assert!(
-                    !is_full || self.greeted <= 2 * LOGINS_AT_ONCE,
-                    "no resumption"
-                );
+                if tls.is_some_and(|tls| tls.has_missed_resumption()) {
+                    self.not_resumed += 1;
+                }
+                assert!(self.not_resumed <= 2 * LOGINS_AT_ONCE, "no resumption");
                 return;
             }
             Role::Backend => {
