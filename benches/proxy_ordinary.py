@@ -113,7 +113,8 @@ class Measurement:
                 for percentile, value in latency.items():
                     self.added[f"{row.name}, {percentile}", name].append(value - direct[percentile])
         if (median := statistics.median(seconds)) > ROUND_SECONDS * TOLERANCE:
-            sys.exit(f"{row.name}: the machine makes only {count / median:.0f} of {row.rate} requests a second")
+            sys.exit(f"{row.name}: the machine makes only {count / median:.0f} of {row.rate} requests a second: "
+                     "name fewer proxies, as in benches/proxies.py --only ordinary --targets homing,nginx")
 
     def idle(self) -> None:
         with self.one_round(IDLE, IDLE_SECONDS):
@@ -161,7 +162,7 @@ def tables(builds: list[Target], names: set[str], rounds: int, program: pathlib.
 
 def write(text: str, rounds: int) -> None:
     proxy_rig.write(HEADING, [
-        (f"Written by `make bench-proxy ONLY=ordinary`, {rounds} rounds of {ROUND_SECONDS} s. "
+        (f"Written by `{proxy_rig.command()}`, {rounds} rounds of {ROUND_SECONDS} s. "
          f"{proxy_rig.about_medians(rounds)} Each proxy gets {COMMAND_RATE} commands a second in {SESSIONS} sessions, "
          f"or {LOGIN_RATE} logins a second. One request is under way at a time, so each wakes its proxy alone. The "
          f"proxies share one CPU and take turns in a random order. HAProxy and the {RELAY} relay TCP, and know no "
